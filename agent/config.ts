@@ -48,7 +48,7 @@ import {
 } from "../contracts/limits.ts";
 import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
 import { type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
-import { lowered } from "../lib/config/lowered.ts";
+import { boundsDecoder } from "../lib/config/bounds.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
 const podman = object({
@@ -63,34 +63,8 @@ const podman = object({
   unusedImages: optional(integer(0, FETCHED_IMAGES_MAX)),
 });
 
-const bounds = object({
-  natsConnectTimeoutMs: lowered(NATS_CONNECT_TIMEOUT_MS),
-  natsRetryWindowMs: lowered(NATS_RETRY_WINDOW_MS),
-  natsRequestTimeoutMs: lowered(NATS_REQUEST_TIMEOUT_MS),
-  natsReconnectMinMs: lowered(NATS_RECONNECT_MIN_MS),
-  natsReconnectMaxMs: lowered(NATS_RECONNECT_MAX_MS),
-  natsPingIntervalMs: lowered(NATS_PING_INTERVAL_MS),
-  natsWatchHeartbeatMs: lowered(WATCH_HEARTBEAT_MS),
-  heartbeatIntervalMs: lowered(HEARTBEAT_INTERVAL_MS),
-  updaterPollActiveMs: lowered(UPDATER_POLL_ACTIVE_MS),
-  updaterPollIdleMs: lowered(UPDATER_POLL_IDLE_MS),
-  updaterAwayAfterMs: lowered(UPDATER_AWAY_AFTER_MS),
-  startupRetryMs: lowered(STARTUP_RETRY_MS),
-  intentRecheckMs: lowered(INTENT_RECHECK_MS),
-  statusRereadMs: lowered(STATUS_REREAD_MS),
-  drainMutationTimeoutMs: lowered(DRAIN_MUTATION_TIMEOUT_MS),
-  loopStallMs: lowered(LOOP_STALL_MS),
-  workloadResyncMs: lowered(WORKLOAD_RESYNC_MS),
-  workloadRetryMinMs: lowered(WORKLOAD_RETRY_MIN_MS),
-  workloadRetryMaxMs: lowered(WORKLOAD_RETRY_MAX_MS),
-  containerProvenMs: lowered(CONTAINER_PROVEN_MS),
-});
-
-/** Times of the agent; a configuration may lower them, for tests, and never raise them. */
-export type AgentBounds = Required<Decoded<typeof bounds>>;
-
-/** The times of the product. */
-export const DEFAULT_BOUNDS: AgentBounds = {
+/** The compiled limits, which `bounds` may lower. */
+export const DEFAULT_BOUNDS = {
   natsConnectTimeoutMs: NATS_CONNECT_TIMEOUT_MS,
   natsRetryWindowMs: NATS_RETRY_WINDOW_MS,
   natsRequestTimeoutMs: NATS_REQUEST_TIMEOUT_MS,
@@ -112,6 +86,11 @@ export const DEFAULT_BOUNDS: AgentBounds = {
   workloadRetryMaxMs: WORKLOAD_RETRY_MAX_MS,
   containerProvenMs: CONTAINER_PROVEN_MS,
 };
+
+const bounds = boundsDecoder(DEFAULT_BOUNDS);
+
+/** Times of the agent; a configuration may lower them, for tests, and never raise them. */
+export type AgentBounds = Required<Decoded<typeof bounds>>;
 
 const agentConfigShape = object({
   deviceId,

@@ -23,7 +23,7 @@ import {
   type HeldState,
   NOTHING_HELD,
   readSnapshot,
-} from "./core/desired_state.ts";
+} from "./workloads/desired_state.ts";
 
 /** What the follower works with. */
 export interface DesiredStateOptions {

@@ -11,7 +11,7 @@ import { LAST_DRAIN_MAX_BYTES } from "../contracts/limits.ts";
 import type { FileSystem } from "../lib/durable/file_system.ts";
 import { replaceFile } from "../lib/durable/replace_file.ts";
 import type { Logger } from "../lib/log.ts";
-import { type LastDrain, lastDrain } from "./core/last_drain.ts";
+import { type LastDrain, lastDrain } from "./upgrade/last_drain.ts";
 
 /**
  * What the predecessor left; null when there is nothing that can be read, which costs one number in a status.

@@ -10,7 +10,7 @@ import type { AgentUpgradeAttempt } from "../contracts/agent_upgrade.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
-import { prepareCandidate } from "../updater/candidate.ts";
+import { prepareCandidate } from "../updater/agent_upgrade/candidate.ts";
 import { artifactFetcher } from "../lib/fetch/artifact_fetcher.ts";
 import { forgetPeak, readMemory } from "./process_memory.ts";
 

@@ -18,6 +18,6 @@ Deno.test("parseBenchArgs() says what is wrong", () => {
 });
 
 Deno.test("benchNames() takes the benchmark files of this folder", () => {
-  const paths = ["bench/main.ts", "bench/main_test.ts", "bench/sha256_bench.ts", "tests/bench/x_bench.ts"];
+  const paths = ["bench/main.ts", "bench/main_test.ts", "bench/sha256_bench.ts", "tests/e2e/bench/x_bench.ts"];
   assertEquals(benchNames(paths), ["sha256"]);
 });

@@ -5,8 +5,8 @@
  */
 import { BUCKETS } from "../contracts/buckets.ts";
 import { API_VERSION } from "../contracts/resource.ts";
-import { FleetView } from "../operator/reconcile/fleet_view.ts";
-import type { ResourceStore } from "../operator/stores/port.ts";
+import { FleetView } from "../operator/devices/fleet_view.ts";
+import type { ResourceStore } from "../fleet/stores/port.ts";
 
 const DEVICES_AT_ONCE = 256;
 

@@ -9,11 +9,11 @@
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
 import { connectBus } from "../lib/bus/connect.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/groups/device_spec_groups.ts";
-import type { FleetView } from "../operator/reconcile/fleet_view.ts";
+import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
+import type { FleetView } from "../operator/devices/fleet_view.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
-import { EmbeddedStore } from "../operator/stores/embedded.ts";
-import { loadPlan } from "../operator/tasks/load_plan.ts";
+import { EmbeddedStore } from "../fleet/stores/embedded.ts";
+import { loadPlan } from "../fleet/tasks/load_plan.ts";
 import { planRun } from "../operator/tasks/run_planner.ts";
 import { StoredTaskWrites } from "../operator/tasks/task_writes.ts";
 import { taskRun } from "../tests/fakes/task_samples.ts";

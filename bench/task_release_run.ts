@@ -19,12 +19,12 @@ import {
 import { connectBus } from "../lib/bus/connect.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/groups/device_spec_groups.ts";
-import type { FleetView } from "../operator/reconcile/fleet_view.ts";
+import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
+import type { FleetView } from "../operator/devices/fleet_view.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { runWatchLoop } from "../operator/runtime/watch_loop.ts";
 import { WorkQueue } from "../operator/runtime/work_queue.ts";
-import { EmbeddedStore } from "../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { StoredTaskWrites } from "../operator/tasks/task_writes.ts";
 import { Tasks } from "../operator/tasks/tasks.ts";
 import { runSpec } from "../tests/fakes/task_samples.ts";

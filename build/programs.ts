@@ -73,7 +73,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   },
   "fleetctl": {
     name: "fleetctl",
-    entryPoint: "operator/cli/main.ts",
+    entryPoint: "fleetctl/main.ts",
     // The runtime shows NO_COLOR to everybody; LOG_* are asked for by the package for YAML.
     permissions: [
       "--allow-read",

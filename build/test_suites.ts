@@ -23,7 +23,19 @@ export function isDocumented(path: string): boolean {
 }
 
 const TEST_FILE_REGEXP = /(?:^|\/)[^/]+_test\.ts$/;
-const UNIT_ROOTS = ["contracts/", "lib/", "updater/", "agent/", "operator/", "build/", "demo/", "bench/", "deploy/"];
+const UNIT_ROOTS = [
+  "contracts/",
+  "lib/",
+  "updater/",
+  "agent/",
+  "operator/",
+  "fleet/",
+  "fleetctl/",
+  "build/",
+  "demo/",
+  "bench/",
+  "deploy/",
+];
 /** Folders under `tests/` with quick tests of the tree itself. */
 const QUICK_FOLDERS = ["architecture"];
 /** Folders under `tests/` that hold what other tests use; their own tests are unit tests. */

@@ -8,20 +8,20 @@ const TREE = [
   "contracts/ids_test.ts",
   "lib/log.ts",
   "tests/fakes/clock_test.ts",
-  "tests/crash/matrix_test.ts",
-  "tests/crash/matrix.ts",
+  "tests/simulation/crash/matrix_test.ts",
+  "tests/simulation/crash/matrix.ts",
   "tests/architecture/rules_test.ts",
   "tests/golden/wire.json",
   "docs/wire.md",
 ];
-const EXAMPLES = ["mod.ts", "contracts/ids_test.ts", "lib/log.ts", "tests/crash/matrix.ts"];
+const EXAMPLES = ["mod.ts", "contracts/ids_test.ts", "lib/log.ts", "tests/simulation/crash/matrix.ts"];
 
 Deno.test("testSuites() finds the unit tests, the documented files and one suite per folder of tests", () => {
   assertEquals(testSuites(TREE, EXAMPLES), [
     { name: "unit", args: ["--parallel", "contracts/ids_test.ts", "tests/fakes/clock_test.ts"], quick: true },
     { name: "doc", args: ["--doc", "mod.ts", "lib/log.ts"], quick: true },
     { name: "architecture", args: ["tests/architecture/rules_test.ts"], quick: true },
-    { name: "crash", args: ["tests/crash/matrix_test.ts"], quick: false },
+    { name: "crash", args: ["tests/simulation/crash/matrix_test.ts"], quick: false },
   ]);
 });
 

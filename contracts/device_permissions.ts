@@ -5,7 +5,7 @@
  * Two walls are needed. Permissions bind the subjects that a device sends to, but not the reply subject that it names,
  * and the server sends its answers there with rights of its own: within one account, a device that may write its own key
  * could have the answer sent to another's key, or to the API's request to purge a bucket (measured with 2.10.27 and
- * 2.15.1, see `tests/nats/device_isolation_test.ts`). So devices are in an account without JetStream and without buckets. It imports
+ * 2.15.1, see `tests/integration/nats/device_isolation_test.ts`). So devices are in an account without JetStream and without buckets. It imports
  * the few services below; answers come back into it, where nothing acts on them.
  *
  * @module

@@ -32,27 +32,11 @@ import {
   STATUS_WRITE_INTERVAL_MS,
 } from "../contracts/limits.ts";
 import { type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
-import { lowered } from "../lib/config/lowered.ts";
+import { boundsDecoder } from "../lib/config/bounds.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
-const bounds = object({
-  natsConnectTimeoutMs: lowered(NATS_CONNECT_TIMEOUT_MS),
-  natsRequestTimeoutMs: lowered(NATS_REQUEST_TIMEOUT_MS),
-  natsReconnectMinMs: lowered(NATS_RECONNECT_MIN_MS),
-  natsReconnectMaxMs: lowered(NATS_RECONNECT_MAX_MS),
-  natsPingIntervalMs: lowered(NATS_PING_INTERVAL_MS),
-  heartbeatIntervalMs: lowered(HEARTBEAT_INTERVAL_MS),
-  staleAfterMs: lowered(STALE_AFTER_MS),
-  lostAfterMs: lowered(LOST_AFTER_MS),
-  statusWriteIntervalMs: lowered(STATUS_WRITE_INTERVAL_MS),
-  foreignWriteSettleMs: lowered(FOREIGN_WRITE_SETTLE_MS),
-});
-
-/** Times of the operator; a configuration may lower them, for tests and demos, and never raise them. */
-export type OperatorBounds = Required<Decoded<typeof bounds>>;
-
-/** The times of the product. */
-export const DEFAULT_BOUNDS: OperatorBounds = {
+/** The compiled limits, which `bounds` may lower. */
+export const DEFAULT_BOUNDS = {
   natsConnectTimeoutMs: NATS_CONNECT_TIMEOUT_MS,
   natsRequestTimeoutMs: NATS_REQUEST_TIMEOUT_MS,
   natsReconnectMinMs: NATS_RECONNECT_MIN_MS,
@@ -64,6 +48,11 @@ export const DEFAULT_BOUNDS: OperatorBounds = {
   statusWriteIntervalMs: STATUS_WRITE_INTERVAL_MS,
   foreignWriteSettleMs: FOREIGN_WRITE_SETTLE_MS,
 };
+
+const bounds = boundsDecoder(DEFAULT_BOUNDS);
+
+/** Times of the operator; a configuration may lower them, for tests and demos, and never raise them. */
+export type OperatorBounds = Required<Decoded<typeof bounds>>;
 
 /** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups` (DESIGN 3). */
 export const GROUP_SOURCES = ["device-spec", "bucket"] as const;

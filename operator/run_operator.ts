@@ -11,18 +11,18 @@ import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import type { OperatorConfig } from "./config.ts";
-import { BucketGroupSource } from "./groups/bucket_group_source.ts";
-import { deviceSpecGroups } from "./groups/device_spec_groups.ts";
+import { BucketGroupSource } from "./devices/bucket_group_source.ts";
+import { deviceSpecGroups } from "./devices/device_spec_groups.ts";
 import { Operator } from "./operator.ts";
 import {
   type DeploymentWrites,
   ObservedDeploymentWrites,
   StoredDeploymentWrites,
-} from "./reconcile/deployment_writes.ts";
-import { type FleetWrites, ObservedWrites, StoreWrites } from "./reconcile/fleet_writes.ts";
-import { Observer } from "./reconcile/observer.ts";
+} from "./deployments/deployment_writes.ts";
+import { type FleetWrites, ObservedWrites, StoreWrites } from "./devices/fleet_writes.ts";
+import { Observer } from "./runtime/observer.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
-import { EmbeddedStore } from "./stores/embedded.ts";
+import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { ObservedTaskWrites, StoredTaskWrites, type TaskWrites } from "./tasks/task_writes.ts";
 
 /** What the program works with. */

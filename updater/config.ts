@@ -24,7 +24,7 @@ import {
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
-import { lowered } from "../lib/config/lowered.ts";
+import { boundsDecoder } from "../lib/config/bounds.ts";
 
 const accountName = text({
   what: "a user or group name",
@@ -32,24 +32,27 @@ const accountName = text({
   pattern: /^[a-z_][a-z0-9_-]*$/,
 });
 
-const bounds = object({
-  connectTimeoutMs: lowered(HTTPS_CONNECT_TIMEOUT_MS),
-  requestTimeoutMs: lowered(HTTPS_REQUEST_TIMEOUT_MS),
-  probeTimeoutMs: lowered(PROBE_TIMEOUT_MS),
-  stopTimeoutMs: lowered(SERVICE_STOP_TIMEOUT_MS),
-  startTimeoutMs: lowered(SERVICE_START_TIMEOUT_MS),
-  restartDelayMs: lowered(SERVICE_RESTART_DELAY_MS),
-  rollbackRetryMinMs: lowered(ROLLBACK_RETRY_MIN_MS),
-  rollbackRetryMaxMs: lowered(ROLLBACK_RETRY_MAX_MS),
-  socketReadTimeoutMs: lowered(SOCKET_READ_TIMEOUT_MS),
-  aptRefreshTimeoutMs: lowered(APT_REFRESH_TIMEOUT_MS),
-  aptFetchRetryMs: lowered(APT_FETCH_RETRY_MS),
-  aptDownloadTimeoutMs: lowered(APT_DOWNLOAD_TIMEOUT_MS),
-  aptUpgradeTimeoutMs: lowered(APT_UPGRADE_TIMEOUT_MS),
-  aptLockTimeoutMs: lowered(APT_LOCK_TIMEOUT_MS),
-  rebootRetryWindowMs: lowered(REBOOT_RETRY_WINDOW_MS),
-  rebootRetryMs: lowered(REBOOT_RETRY_MS),
-});
+/** The compiled limits, which `bounds` may lower. */
+export const DEFAULT_BOUNDS = {
+  connectTimeoutMs: HTTPS_CONNECT_TIMEOUT_MS,
+  requestTimeoutMs: HTTPS_REQUEST_TIMEOUT_MS,
+  probeTimeoutMs: PROBE_TIMEOUT_MS,
+  stopTimeoutMs: SERVICE_STOP_TIMEOUT_MS,
+  startTimeoutMs: SERVICE_START_TIMEOUT_MS,
+  restartDelayMs: SERVICE_RESTART_DELAY_MS,
+  rollbackRetryMinMs: ROLLBACK_RETRY_MIN_MS,
+  rollbackRetryMaxMs: ROLLBACK_RETRY_MAX_MS,
+  socketReadTimeoutMs: SOCKET_READ_TIMEOUT_MS,
+  aptRefreshTimeoutMs: APT_REFRESH_TIMEOUT_MS,
+  aptFetchRetryMs: APT_FETCH_RETRY_MS,
+  aptDownloadTimeoutMs: APT_DOWNLOAD_TIMEOUT_MS,
+  aptUpgradeTimeoutMs: APT_UPGRADE_TIMEOUT_MS,
+  aptLockTimeoutMs: APT_LOCK_TIMEOUT_MS,
+  rebootRetryWindowMs: REBOOT_RETRY_WINDOW_MS,
+  rebootRetryMs: REBOOT_RETRY_MS,
+};
+
+const bounds = boundsDecoder(DEFAULT_BOUNDS);
 /** Lowered bounds, in ms. */
 export type UpdaterBounds = Decoded<typeof bounds>;
 

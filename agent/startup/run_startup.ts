@@ -11,7 +11,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import type { AgentPorts } from "../agent_ports.ts";
 import type { AgentConfig } from "../config.ts";
-import { judgeVersion } from "../core/compiled_version.ts";
+import { judgeVersion } from "./compiled_version.ts";
 import type { DeviceFacts } from "../device_facts.ts";
 import { readLastDrain } from "../last_drain_file.ts";
 import { Session } from "../session.ts";

@@ -15,7 +15,7 @@ import { silentLogger } from "../../lib/log.ts";
 import { FakeDevice } from "../../tests/fakes/agent_harness.ts";
 import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../../tests/fakes/agent_samples.ts";
 import { FakeNotifier } from "../../tests/fakes/fake_notifier.ts";
-import type { LastDrain } from "../core/last_drain.ts";
+import type { LastDrain } from "./last_drain.ts";
 import { MutationGate } from "../mutation_gate.ts";
 import { OwnDocument } from "../own_document.ts";
 import { drain } from "./drain.ts";

@@ -5,12 +5,11 @@
  */
 import { errorText, type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { SOCKET_UPGRADE_TIMEOUT_MS } from "../../contracts/limits.ts";
-import type { UpdaterResponse } from "../../contracts/updater_protocol.ts";
-import { identityOf } from "../core/attempt_identity.ts";
-import { rejectionOfRefusal } from "../core/attempt_status.ts";
-import type { DeferReason, Rejection } from "../core/decide_intent.ts";
-import type { ValidIntent } from "../core/intent.ts";
-import type { AttemptOutcome } from "../../contracts/updater_protocol.ts";
+import type { AttemptOutcome, UpdaterResponse } from "../../contracts/updater_protocol.ts";
+import { identityOf } from "./attempt_identity.ts";
+import { rejectionOfRefusal } from "./attempt_status.ts";
+import type { DeferReason, Rejection } from "./decide_intent.ts";
+import type { ValidIntent } from "./intent.ts";
 import type { UpdaterClient } from "./updater_client.ts";
 
 /** What the answer to a forwarded attempt means. */

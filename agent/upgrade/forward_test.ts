@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { UPDATER_ERROR_CODES, type UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
 import { attemptOf, bytesOf, STARTED_AT, updaterStateOf, uuidOf, viewOf } from "../../tests/fakes/agent_samples.ts";
-import { readIntent, type ValidIntent } from "../core/intent.ts";
+import { readIntent, type ValidIntent } from "./intent.ts";
 import { judgeResponse } from "./forward.ts";
 
 function intentOf(digit: number): ValidIntent {

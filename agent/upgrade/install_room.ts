@@ -9,7 +9,7 @@ import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import { digestFile } from "../../lib/digest/sha256_stream.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { installBytes } from "../core/decide_intent.ts";
+import { installBytes } from "./decide_intent.ts";
 import { freeBytes } from "../vitals.ts";
 
 /** Measures the room for attempts. */

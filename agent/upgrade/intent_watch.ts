@@ -9,7 +9,7 @@ import { NATS_RECONNECT_MAX_MS, NATS_RECONNECT_MIN_MS } from "../../contracts/li
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { type Intent, readIntent } from "../core/intent.ts";
+import { type Intent, readIntent } from "./intent.ts";
 
 /** What the watch works with. */
 export interface IntentWatchOptions {

@@ -8,9 +8,9 @@ import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Blockers } from "../blockers.ts";
-import type { AttemptIdentity } from "../core/attempt_identity.ts";
-import type { LastDrain } from "../core/last_drain.ts";
-import { decideMirror } from "../core/mirror.ts";
+import type { AttemptIdentity } from "./attempt_identity.ts";
+import type { LastDrain } from "./last_drain.ts";
+import { decideMirror } from "./mirror.ts";
 import type { OwnDocument } from "../own_document.ts";
 
 /** What the mirror works with. */

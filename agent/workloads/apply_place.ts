@@ -4,7 +4,7 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
-import type { PlacePlan, Problem, Step } from "../core/plan_containers.ts";
+import type { PlacePlan, Problem, Step } from "./plan_containers.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import { engineError } from "../podman/engine_error.ts";
 import { createContainer } from "./create_container.ts";

@@ -5,8 +5,8 @@
  */
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { exposureText } from "../../contracts/workload_rules.ts";
-import type { Ownership } from "../core/container_labels.ts";
-import { containerSpec } from "../core/container_spec.ts";
+import type { Ownership } from "./container_labels.ts";
+import { containerSpec } from "./container_spec.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { during, StepFailure } from "./step_failure.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { FETCHED_IMAGES_MAX } from "../../contracts/limits.ts";
-import type { FetchedImage } from "../core/kept_workloads.ts";
+import type { FetchedImage } from "./kept_workloads.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 
 /** Images that the agent has fetched. */

@@ -10,7 +10,7 @@ import { KEPT_WORKLOADS_MAX_BYTES } from "../../contracts/limits.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
-import { type KeptWorkloads, keptWorkloads, NOTHING_KEPT } from "../core/kept_workloads.ts";
+import { type KeptWorkloads, keptWorkloads, NOTHING_KEPT } from "./kept_workloads.ts";
 
 /** What the agent keeps of its containers. Neither call ever fails: the disk of a device may be full, or read-only. */
 export interface KeptWorkloadsStore {

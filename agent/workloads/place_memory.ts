@@ -13,9 +13,9 @@ import {
   WORKLOAD_RETRY_MIN_MS,
 } from "../../contracts/limits.ts";
 import { backoffMs } from "../../lib/deadline.ts";
-import type { Ownership } from "../core/container_labels.ts";
-import type { KeptRefusal } from "../core/kept_workloads.ts";
-import { placeKey, type PlacePlan, type Problem } from "../core/plan_containers.ts";
+import type { Ownership } from "./container_labels.ts";
+import type { KeptRefusal } from "./kept_workloads.ts";
+import { placeKey, type PlacePlan, type Problem } from "./plan_containers.ts";
 
 /** What is wanted was tried in the place of a container that serves, and taken back. */
 interface Refusal {

@@ -7,8 +7,8 @@ import { containerContent, type ContentHealthCheck } from "../../contracts/conta
 import { CONTAINER_LOOK_MS, WORKLOAD_SETTLE_MS } from "../../contracts/limits.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { LABELS, type Ownership } from "../core/container_labels.ts";
-import { shouldStart } from "../core/plan_containers.ts";
+import { LABELS, type Ownership } from "./container_labels.ts";
+import { shouldStart } from "./plan_containers.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { StepFailure } from "./step_failure.ts";
 

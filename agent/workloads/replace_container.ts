@@ -6,8 +6,8 @@
  * @module
  */
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { type Ownership, podmanName, successorName } from "../core/container_labels.ts";
-import type { Problem, Step } from "../core/plan_containers.ts";
+import { type Ownership, podmanName, successorName } from "./container_labels.ts";
+import type { Problem, Step } from "./plan_containers.ts";
 import { createContainer, type CreateOptions } from "./create_container.ts";
 import { isProven, type ProofOptions } from "./prove_container.ts";
 import { during, StepFailure } from "./step_failure.ts";

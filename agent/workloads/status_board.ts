@@ -18,9 +18,9 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Blockers } from "../blockers.ts";
-import type { DeploymentView } from "../core/deployment_view.ts";
+import type { DeploymentView } from "./deployment_view.ts";
 import { OwnDocument } from "../own_document.ts";
-import { WakeUp } from "../wake_up.ts";
+import { WakeUp } from "../../lib/async.ts";
 
 /** What the board works with. */
 export interface StatusBoardOptions {
@@ -77,7 +77,7 @@ export class StatusBoard {
 
   #poke(): void {
     this.#dirty = true;
-    this.#wakeUp.poke();
+    this.#wakeUp.wake();
   }
 
   /** Writes what changes until the signal aborts. */

@@ -8,7 +8,7 @@ import { bytesOf, DEVICE_ID, uuidOf } from "../../tests/fakes/agent_samples.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
 import { Blockers } from "../blockers.ts";
-import type { DeploymentView } from "../core/deployment_view.ts";
+import type { DeploymentView } from "./deployment_view.ts";
 import { StatusBoard } from "./status_board.ts";
 
 const REREAD_MS = 600_000;

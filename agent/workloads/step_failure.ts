@@ -6,7 +6,7 @@
 import type { DeploymentReason } from "../../contracts/deployment_status.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { Problem, Step } from "../core/plan_containers.ts";
+import type { Problem, Step } from "./plan_containers.ts";
 
 const REASONS = {
   pull: "ImageUnavailable",

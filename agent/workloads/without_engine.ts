@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeploymentView } from "../core/deployment_view.ts";
-import type { HeldState } from "../core/desired_state.ts";
+import type { DeploymentView } from "./deployment_view.ts";
+import type { HeldState } from "./desired_state.ts";
 
 /**
  * How the deployments of a device without an engine stand.

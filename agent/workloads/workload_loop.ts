@@ -11,15 +11,15 @@ import { HEARTBEAT_INTERVAL_MS, WORKLOAD_RETRY_MIN_MS, WORKLOAD_SETTLE_MS } from
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Blockers } from "../blockers.ts";
-import { LABELS, type Ownership } from "../core/container_labels.ts";
-import { awaitsHealth, deploymentViews } from "../core/deployment_view.ts";
-import type { HeldState } from "../core/desired_state.ts";
-import { KEPT_WORKLOADS_SCHEMA } from "../core/kept_workloads.ts";
-import { type ContainerPlan, type PlacePlan, planContainers } from "../core/plan_containers.ts";
+import { LABELS, type Ownership } from "./container_labels.ts";
+import { awaitsHealth, deploymentViews } from "./deployment_view.ts";
+import type { HeldState } from "./desired_state.ts";
+import { KEPT_WORKLOADS_SCHEMA } from "./kept_workloads.ts";
+import { type ContainerPlan, type PlacePlan, planContainers } from "./plan_containers.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
-import { WakeUp } from "../wake_up.ts";
+import { WakeUp } from "../../lib/async.ts";
 import { type Applied, applyPlace } from "./apply_place.ts";
 import { FetchedImages } from "./fetched_images.ts";
 import { ImagePuller } from "./image_puller.ts";
@@ -88,7 +88,7 @@ export class WorkloadLoop {
   /** Something has changed: the next look comes at once. */
   poke(): void {
     this.#dueMs = 0;
-    this.#wakeUp.poke();
+    this.#wakeUp.wake();
   }
 
   /** Works until the signal aborts; the mutations that run then are finished or taken back, and no other is begun. */

@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { Paint } from "../../operator/cli/render/paint.ts";
-import { type Column, renderTable } from "../../operator/cli/render/table.ts";
+import type { Paint } from "../../fleetctl/render/paint.ts";
+import { type Column, renderTable } from "../../fleetctl/render/table.ts";
 import type { DeviceRow } from "./device_news.ts";
 
 const COLUMNS: readonly Column<DeviceRow>[] = [

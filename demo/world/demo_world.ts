@@ -10,7 +10,7 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
-import { EmbeddedStore } from "../../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { AgentBuild } from "../../tests/fleet/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../tests/fleet/fleet.ts";
 import { FleetOperator } from "../../tests/fleet/fleet_operator.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { readManifest } from "../../operator/cli/manifest/read_manifest.ts";
+import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { devicesManifest, releaseManifest, type ReleaseText } from "./manifests.ts";
 
 const RELEASE: ReleaseText = {

@@ -13,7 +13,7 @@ import {
   HTTPS_REQUEST_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
 import { backoffMs, type Clock, systemClock } from "../deadline.ts";
-import { loweredBound } from "../lowered_bound.ts";
+import { loweredBound } from "../config/bounds.ts";
 import { trustedAuthorities } from "../tls/trusted_authorities.ts";
 import { createClient } from "./connection.ts";
 import { BusyError, fetchError, type FetchPlace, isWorthRepeating } from "./fetch_error.ts";

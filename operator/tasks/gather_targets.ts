@@ -15,10 +15,10 @@ import {
   type RunTargets,
   type TargetCandidate,
   TargetCollector,
-} from "../policy/task_targets.ts";
-import { holdDocument } from "../reconcile/bus_documents.ts";
-import type { DeviceRecord } from "../reconcile/fleet_view.ts";
-import { Interner } from "../reconcile/interner.ts";
+} from "../../fleet/tasks/task_targets.ts";
+import { holdDocument } from "../devices/bus_documents.ts";
+import type { DeviceRecord } from "../devices/fleet_view.ts";
+import { Interner } from "../runtime/interner.ts";
 import { EventLoopSlice } from "../runtime/event_loop_slice.ts";
 import { groupsUnknown, type TaskContext } from "./task_context.ts";
 

@@ -6,9 +6,9 @@
  */
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { Wave } from "../policy/task_decision.ts";
-import type { TaskPlan } from "../policy/task_plan_documents.ts";
-import { OBSERVED } from "../reconcile/observer.ts";
+import type { Wave } from "../../fleet/tasks/task_decision.ts";
+import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
+import { OBSERVED } from "../runtime/observer.ts";
 import { EventLoopSlice } from "../runtime/event_loop_slice.ts";
 import { firstOf } from "./bounded_steps.ts";
 import type { RunProgress } from "./run_progress.ts";

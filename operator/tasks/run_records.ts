@@ -10,8 +10,8 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_plan.ts";
-import { isNewerRecord } from "../policy/task_history.ts";
-import { OBSERVED } from "../reconcile/observer.ts";
+import { isNewerRecord } from "../../fleet/tasks/task_history.ts";
+import { OBSERVED } from "../runtime/observer.ts";
 import type { WriteThrottle } from "../runtime/write_throttle.ts";
 import type { TaskContext } from "./task_context.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import type { TaskRun } from "../../contracts/task_run.ts";
-import type { StoreEvent } from "../stores/port.ts";
+import type { StoreEvent } from "../../fleet/stores/port.ts";
 
 /** A run that is not in the store any more. */
 interface GoneRun {

@@ -10,12 +10,12 @@
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEADLINE_SETTLE_MS, LOST_RACE_PAUSE_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun, type TaskRunPhase, type TaskRunReason } from "../../contracts/task_run.ts";
-import { decideRun, type RunDecision, type Wave, type WaveCounts } from "../policy/task_decision.ts";
-import { someNames } from "../policy/task_failure_text.ts";
-import type { TaskPlan } from "../policy/task_plan_documents.ts";
-import { nextRunStatus, runDeadlineMs, runningReason, type RunStatusFacts } from "../policy/task_run_status.ts";
-import { OBSERVED } from "../reconcile/observer.ts";
-import { writeStatus } from "../reconcile/status_write.ts";
+import { decideRun, type RunDecision, type Wave, type WaveCounts } from "../../fleet/tasks/task_decision.ts";
+import { someNames } from "./task_failure_text.ts";
+import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
+import { nextRunStatus, runDeadlineMs, runningReason, type RunStatusFacts } from "../../fleet/tasks/task_run_status.ts";
+import { OBSERVED } from "../runtime/observer.ts";
+import { writeStatus } from "../runtime/status_write.ts";
 import type { WriteThrottle } from "../runtime/write_throttle.ts";
 import { firstOf, soonest } from "./bounded_steps.ts";
 import type { EndedRuns } from "./ended_runs.ts";

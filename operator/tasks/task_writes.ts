@@ -14,9 +14,9 @@ import {
 import type { TaskHistoryRecord, TaskPlanManifest } from "../../contracts/task_plan.ts";
 import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
 import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
-import type { PlanChunkDocument, PlanDocuments } from "../policy/task_plan_documents.ts";
-import { OBSERVED, type Observer } from "../reconcile/observer.ts";
-import type { ResourceStore, StoreWrite } from "../stores/port.ts";
+import type { PlanChunkDocument, PlanDocuments } from "../../fleet/tasks/task_plan_documents.ts";
+import { OBSERVED, type Observer } from "../runtime/observer.ts";
+import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
 
 /** Writes of tasks. Each may be repeated after a crash or an unknown outcome; `observed` means that nothing was written. */
 export interface TaskWrites {

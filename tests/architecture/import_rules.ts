@@ -23,10 +23,10 @@ const CONTRACTS_BUILTINS: Readonly<Record<string, readonly string[]>> = {
 /** The packages that each part of the product may import (DESIGN 10); a part that is not listed may import none. */
 const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]])[] = [
   ["lib/bus/", ["npm:@nats-io/"]],
-  ["operator/", ["npm:commander", "npm:yaml"]],
+  ["fleetctl/", ["npm:commander", "npm:yaml"]],
 ];
 
-const PROGRAM_FOLDERS = ["agent/", "updater/", "operator/"];
+const PROGRAM_FOLDERS = ["agent/", "updater/", "operator/", "fleetctl/"];
 const OUTER_FOLDERS = ["tests/", "demo/", "bench/", "build/"];
 
 /** One violation for every import that a predicate finds wrong. */
@@ -68,7 +68,7 @@ export const libraryLayer: ArchitectureRule = {
 
 /** The programs meet in contracts and on the wire only. */
 export const programsStandApart: ArchitectureRule = {
-  name: "agent, updater and operator never import one another",
+  name: "agent, updater, operator and fleetctl never import one another",
   check: (graph) =>
     forEachImport(graph, ({ path }, { target }) => {
       const own = PROGRAM_FOLDERS.find((folder) => path.startsWith(folder));
@@ -79,7 +79,7 @@ export const programsStandApart: ArchitectureRule = {
 
 /** Every package is used in its own place. */
 export const packagesInTheirPlace: ArchitectureRule = {
-  name: "only lib/bus, tests and benchmarks import @nats-io, only the operator its packages, and nothing else any",
+  name: "only lib/bus, tests and benchmarks import @nats-io, only fleetctl its packages, and nothing else any",
   check: (graph) =>
     forEachImport(graph, ({ path }, { target }) => {
       // Benchmarks compare with the library itself.

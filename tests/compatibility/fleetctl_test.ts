@@ -1,6 +1,6 @@
 /** Scripts that drive `fleetctl` of the earlier release go on working: command lines, exit codes, and JSON. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
-import { parseCommandLine } from "../../operator/cli/command_line.ts";
+import { parseCommandLine } from "../../fleetctl/command_line.ts";
 import { Fleet } from "../fleet/fleet.ts";
 import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
 import { testWithRelease } from "./earlier_release.ts";

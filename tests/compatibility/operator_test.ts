@@ -3,7 +3,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { pathToFileURL } from "node:url";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
-import { EmbeddedStore } from "../../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { ScriptedDevice } from "../fakes/scripted_device.ts";
 import { ScriptedSystem } from "../fakes/scripted_system.ts";
 import { FleetOperator } from "../fleet/fleet_operator.ts";

@@ -29,14 +29,17 @@ async function modulesOf({ source }: EarlierRelease) {
     load("tests/fleet/agent_builds.ts"),
     load("tests/fakes/scripted_device.ts"),
     load("tests/fakes/memory_file_system.ts"),
-    load("tests/system_upgrade/simulated_machine.ts"),
+    // The first release has it in another folder.
+    load("tests/simulation/system_upgrade/simulated_machine.ts").catch(() =>
+      load("tests/system_upgrade/simulated_machine.ts")
+    ),
     load("tests/fakes/scripted_system.ts"),
   ]);
   return { ...builds, ...device, ...disk, ...machine, ...system } as
     & typeof import("../fleet/agent_builds.ts")
     & typeof import("../fakes/scripted_device.ts")
     & typeof import("../fakes/memory_file_system.ts")
-    & typeof import("../system_upgrade/simulated_machine.ts")
+    & typeof import("../simulation/system_upgrade/simulated_machine.ts")
     & typeof import("../fakes/scripted_system.ts");
 }
 

@@ -14,12 +14,12 @@ import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/syste
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_plan.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { decodeDocument } from "../../operator/stores/resource_document.ts";
-import { JournalStore } from "../../updater/journal_store.ts";
+import { decodeDocument } from "../../fleet/stores/resource_document.ts";
+import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
 import { ProcessRecordFile } from "../../updater/services/process_record.ts";
 import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
-import { PATHS } from "../system_upgrade/simulated_machine.ts";
+import { PATHS } from "../simulation/system_upgrade/simulated_machine.ts";
 import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
 
 /** Who reads the documents of a bucket; resources have a reader of their own. */

@@ -8,13 +8,19 @@ import { updaterResponse } from "../../contracts/updater_protocol.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { encodeJournal } from "../../lib/journal/journal_codec.ts";
 import { exchange } from "../../lib/unix/exchange.ts";
-import { EmbeddedStore } from "../../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
 import { buildAgent } from "../fleet/agent_builds.ts";
 import { Fleet } from "../fleet/fleet.ts";
 import { FleetDevice } from "../fleet/fleet_device.ts";
 import { FleetOperator } from "../fleet/fleet_operator.ts";
-import { bootAgain, liveOnMachine, MACHINE_SCENARIOS, newMachine, PATHS } from "../system_upgrade/simulated_machine.ts";
+import {
+  bootAgain,
+  liveOnMachine,
+  MACHINE_SCENARIOS,
+  newMachine,
+  PATHS,
+} from "../simulation/system_upgrade/simulated_machine.ts";
 import { operatorLogin, until } from "./mixed_fleet.ts";
 import { type RecordedJournal, STORED_RELEASES, type StoredRelease } from "./stored_release.ts";
 

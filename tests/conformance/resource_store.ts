@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/limits.ts";
-import type { ResourceStore, StoreWrite } from "../../operator/stores/port.ts";
+import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../fakes/memory_fleet.ts";
 import { deployment, release } from "../fakes/operator_samples.ts";

@@ -6,9 +6,9 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { EmbeddedStore } from "../../operator/stores/embedded.ts";
-import type { ResourceStore, StoreEvent } from "../../operator/stores/port.ts";
-import { resourceKey } from "../../operator/stores/resource_document.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
+import { resourceKey } from "../../fleet/stores/resource_document.ts";
 
 /** An empty store. */
 export interface StoreWorld {

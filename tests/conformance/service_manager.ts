@@ -5,7 +5,7 @@
  * @module
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertNotEquals } from "@std/assert";
-import type { ServiceManager, StartOutcome } from "../../updater/ports.ts";
+import type { ServiceManager, StartOutcome } from "../../updater/agent_upgrade/ports.ts";
 import type { ServiceProgram } from "../fakes/service_program.ts";
 import { waitUntil } from "../nats/wait_until.ts";
 

@@ -14,7 +14,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { Blockers } from "../../agent/blockers.ts";
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import type { LastDrain } from "../../agent/core/last_drain.ts";
+import type { LastDrain } from "../../agent/upgrade/last_drain.ts";
 import { OwnDocument } from "../../agent/own_document.ts";
 import { IntentWatch } from "../../agent/upgrade/intent_watch.ts";
 import { StatusMirror } from "../../agent/upgrade/status_mirror.ts";

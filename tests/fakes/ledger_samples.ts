@@ -5,14 +5,9 @@
  */
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
-import {
-  EMPTY_LEDGER,
-  type Ledger,
-  type LedgerRun,
-  type UpgradeFinding,
-} from "../../updater/system_upgrade/core/ledger.ts";
-import { beginRun, moveRun, type RunMove } from "../../updater/system_upgrade/core/rewrite_ledger.ts";
-import type { UpgradeEventBody } from "../../updater/system_upgrade/core/upgrade_event.ts";
+import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFinding } from "../../updater/system_upgrade/ledger.ts";
+import { beginRun, moveRun, type RunMove } from "../../updater/system_upgrade/rewrite_ledger.ts";
+import type { UpgradeEventBody } from "../../updater/system_upgrade/upgrade_event.ts";
 
 /** Time at which the sample attempt is accepted, in ms since the epoch. */
 export const LEDGER_START_MS = Date.parse("2026-06-01T12:00:00.000Z");

@@ -8,9 +8,9 @@ import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contrac
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { BusFleet } from "../../operator/cli/connection/open_fleet.ts";
-import { EmbeddedStore, type EmbeddedStoreOptions } from "../../operator/stores/embedded.ts";
-import type { ResourceInput, ResourceOf } from "../../operator/stores/port.ts";
+import { BusFleet } from "../../fleetctl/connection/open_fleet.ts";
+import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
+import type { ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { MemoryBroker, type MemoryBus } from "./memory_bus.ts";

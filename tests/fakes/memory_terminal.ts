@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { type Paint, plainPaint } from "../../operator/cli/render/paint.ts";
-import type { Terminal } from "../../operator/cli/terminal.ts";
+import { type Paint, plainPaint } from "../../fleetctl/render/paint.ts";
+import type { Terminal } from "../../fleetctl/terminal.ts";
 import { FleetError } from "../../contracts/errors.ts";
 
 /** A terminal for tests: a pipe without colours unless it is told otherwise. */

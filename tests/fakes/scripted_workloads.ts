@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../agent/core/desired_state.ts";
+import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployment_status.ts";
 import type { Bus } from "../../lib/bus/port.ts";

@@ -5,8 +5,8 @@
  */
 import { Blockers } from "../../agent/blockers.ts";
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import { SystemIntentWatch } from "../../agent/system_upgrade/system_intent_watch.ts";
-import { SystemUpgradeLoop } from "../../agent/system_upgrade/system_upgrade_loop.ts";
+import { SystemIntentWatch } from "../../agent/upgrade/system_intent_watch.ts";
+import { SystemUpgradeLoop } from "../../agent/upgrade/system_upgrade_loop.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { UpdaterWatch } from "../../agent/upgrade/updater_watch.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";

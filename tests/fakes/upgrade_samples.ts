@@ -6,8 +6,13 @@
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
-import type { EventBody, EventKind } from "../../updater/core/event.ts";
-import { EMPTY_RECORD, type Finding, type Transaction, type UpdaterRecord } from "../../updater/core/record.ts";
+import type { EventBody, EventKind } from "../../updater/agent_upgrade/event.ts";
+import {
+  EMPTY_RECORD,
+  type Finding,
+  type Transaction,
+  type UpdaterRecord,
+} from "../../updater/agent_upgrade/record.ts";
 
 /** Paths of the samples. */
 export const SAMPLE_PATHS = managedPaths("");

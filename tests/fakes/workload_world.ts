@@ -4,10 +4,10 @@
  * @module
  */
 import { Blockers } from "../../agent/blockers.ts";
-import type { DeploymentView } from "../../agent/core/deployment_view.ts";
-import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/core/desired_state.ts";
+import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
+import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
-import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/core/kept_workloads.ts";
+import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/mutation_gate.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../contracts/limits.ts";

@@ -6,12 +6,12 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { decodeProblems } from "../../contracts/decode_problems.ts";
-import { connectionConfig } from "../../operator/cli/connection/connection_settings.ts";
-import { readManifest } from "../../operator/cli/manifest/read_manifest.ts";
-import { parseCommandLine } from "../../operator/cli/command_line.ts";
-import { EXIT, EXIT_MEANINGS } from "../../operator/cli/exit_code.ts";
-import { DEPLOYMENT_PHASE_NAMES, TARGET_PHASES, TASK_PHASE_NAMES } from "../../operator/cli/invocation.ts";
-import { DESIRED_REASONS } from "../../operator/policy/attempt.ts";
+import { connectionConfig } from "../../fleetctl/connection/connection_settings.ts";
+import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
+import { parseCommandLine } from "../../fleetctl/command_line.ts";
+import { EXIT, EXIT_MEANINGS } from "../../fleetctl/exit_code.ts";
+import { DEPLOYMENT_PHASE_NAMES, TARGET_PHASES, TASK_PHASE_NAMES } from "../../fleetctl/invocation.ts";
+import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 
 const DOC = await Deno.readTextFile(new URL("../../docs/fleetctl.md", import.meta.url));
 const SAMPLES = new URL("fleetctl/", import.meta.url);

@@ -8,10 +8,10 @@ import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_REASONS } from "../../contracts/deployment_status.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
 import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
-import { DESIRED_REASONS } from "../../operator/policy/attempt.ts";
-import { RUN_STEPS } from "../../operator/policy/task_run_status.ts";
-import { reasonOfCode } from "../../updater/effects.ts";
-import { UPDATER_FAILURES } from "../../updater/system_upgrade/core/failure_class.ts";
+import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
+import { RUN_STEPS } from "../../fleet/tasks/task_run_status.ts";
+import { reasonOfCode } from "../../updater/agent_upgrade/effects.ts";
+import { UPDATER_FAILURES } from "../../updater/system_upgrade/failure_class.ts";
 
 const ROOT = new URL("../../", import.meta.url);
 const page = await Deno.readTextFile(new URL("docs/wire.md", ROOT));
@@ -31,7 +31,7 @@ async function sourceOf(folder: string): Promise<string> {
   let text = "";
   for await (const { name, isDirectory, isFile } of Deno.readDir(new URL(`${folder}/`, ROOT))) {
     // Reasons of a system upgrade are a closed list, which has a table of its own.
-    if (isDirectory && name === "system_upgrade") continue;
+    if (/system_|judge_answer/.test(name)) continue;
     if (isDirectory) text += await sourceOf(`${folder}/${name}`);
     else if (isFile && /(?<!_test)\.ts$/.test(name)) {
       text += await Deno.readTextFile(new URL(`${folder}/${name}`, ROOT));
@@ -86,9 +86,13 @@ Deno.test("docs/wire.md explains every reason of a device's release", () => {
 
 Deno.test("docs/wire.md lists every condition with its reasons", async () => {
   const texts = await Promise.all(
-    ["accepted_condition", "release_status", "deployment_status", "task_run_status", "device_plan"].map((name) =>
-      Deno.readTextFile(new URL(`operator/policy/${name}.ts`, ROOT))
-    ),
+    [
+      "fleet/accepted_condition",
+      "fleet/releases/release_status",
+      "fleet/deployments/deployment_status",
+      "fleet/tasks/task_run_status",
+      "operator/devices/device_plan",
+    ].map((name) => Deno.readTextFile(new URL(`${name}.ts`, ROOT))),
   );
   const device = texts.at(-1) ?? "";
   const release = texts.slice(0, -1).join();

@@ -7,7 +7,7 @@ import type { AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgra
 import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { printable } from "../../lib/printable.ts";
-import { isRepeated } from "../core/record.ts";
+import { isRepeated } from "../agent_upgrade/record.ts";
 import type { RepairReport } from "../repair/repair_protocol.ts";
 
 /**

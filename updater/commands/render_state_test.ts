@@ -3,8 +3,8 @@ import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { SAMPLE_LEDGERS } from "../../tests/fakes/ledger_samples.ts";
 import { SAMPLE_RECORDS } from "../../tests/fakes/upgrade_samples.ts";
-import { updaterStateOf } from "../core/projection.ts";
-import { statusOfRun } from "../system_upgrade/core/upgrade_status.ts";
+import { updaterStateOf } from "../agent_upgrade/projection.ts";
+import { statusOfRun } from "../system_upgrade/upgrade_status.ts";
 import { renderReport, renderState } from "./render_state.ts";
 
 const IDLE: UpdaterState = {

@@ -14,7 +14,7 @@ import { makeDirectoryDurably } from "../../lib/durable/make_directory.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { archiveFile } from "../repair/archive_file.ts";
-import { EMPTY_LEDGER } from "../system_upgrade/core/ledger.ts";
+import { EMPTY_LEDGER } from "../system_upgrade/ledger.ts";
 import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 
 /** What a renewal works with. */

@@ -13,7 +13,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { isRepeated } from "../core/record.ts";
+import { isRepeated } from "../agent_upgrade/record.ts";
 import { installedBinaries } from "../repair/installed_binaries.ts";
 import type { RepairReport } from "../repair/repair_protocol.ts";
 import { inspectJournal, replaceCorruptJournal } from "../repair/replace_corrupt_journal.ts";

@@ -9,11 +9,11 @@ import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts"
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
-import { refuse } from "../core/admission.ts";
-import { isRepeated, publicPhase, type UpdaterRecord } from "../core/record.ts";
-import type { Interpreter } from "../interpreter.ts";
-import type { ServiceManager } from "../ports.ts";
-import { selectedBinary } from "../selected_binary.ts";
+import { refuse } from "../agent_upgrade/admission.ts";
+import { isRepeated, publicPhase, type UpdaterRecord } from "../agent_upgrade/record.ts";
+import type { Interpreter } from "../agent_upgrade/interpreter.ts";
+import type { ServiceManager } from "../agent_upgrade/ports.ts";
+import { selectedBinary } from "../agent_upgrade/selected_binary.ts";
 import { installedBinaries } from "./installed_binaries.ts";
 import type { RepairReport, RepairRequest, RepairResponse } from "./repair_protocol.ts";
 

@@ -9,7 +9,7 @@ import { bounded } from "../../contracts/formats.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { UPDATER_PROTOCOL, type UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
 import type { Logger } from "../../lib/log.ts";
-import { refuse } from "../core/admission.ts";
+import { refuse } from "../agent_upgrade/admission.ts";
 import { type RequestServer, type ResponseDocument, serveRequests } from "../socket/request_server.ts";
 import { repairRequest, type RepairResponse } from "./repair_protocol.ts";
 import type { RepairService } from "./repair_service.ts";

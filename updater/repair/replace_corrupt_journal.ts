@@ -11,9 +11,9 @@ import { type Architecture, bounded } from "../../contracts/formats.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import { JOURNAL_CORRUPT } from "../../contracts/updater_protocol.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { installedDigest } from "../candidate.ts";
-import type { UpdaterRecord } from "../core/record.ts";
-import { JournalStore } from "../journal_store.ts";
+import { installedDigest } from "../agent_upgrade/candidate.ts";
+import type { UpdaterRecord } from "../agent_upgrade/record.ts";
+import { JournalStore } from "../agent_upgrade/journal_store.ts";
 import { archiveFile } from "./archive_file.ts";
 
 /** Whose journal it is, and what root chose. */

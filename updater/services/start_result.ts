@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { StartOutcome } from "../ports.ts";
+import type { StartOutcome } from "../agent_upgrade/ports.ts";
 import type { ProcessExit } from "./agent_process.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;

@@ -7,7 +7,7 @@
 import { errorText } from "../../contracts/errors.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { StartOutcome } from "../ports.ts";
+import type { StartOutcome } from "../agent_upgrade/ports.ts";
 import { lastLines } from "../process/output_lines.ts";
 import { EXIT_EXEC } from "../process/setup_exit.ts";
 import { type ProcessExit, SpawnError } from "./agent_process.ts";

@@ -29,8 +29,8 @@ import {
 } from "../../contracts/updater_protocol.ts";
 import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { refuse } from "../core/admission.ts";
-import { loweredBound } from "../../lib/lowered_bound.ts";
+import { refuse } from "../agent_upgrade/admission.ts";
+import { loweredBound } from "../../lib/config/bounds.ts";
 import type { UnixSocketPlace } from "./listen_unix.ts";
 import { type RequestServer, type ResponseDocument, serveRequests } from "./request_server.ts";
 

@@ -7,11 +7,11 @@
 import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
-import type { UpdaterFailure } from "./core/failure_class.ts";
-import { upgradeFinding } from "./core/ledger.ts";
-import { SPACE_RESERVES, spaceProblem, type SpaceReserves, type UpgradeLoad } from "./core/space_rule.ts";
-import type { UpgradeEffect, UpgradeEffectKind } from "./core/upgrade_effect.ts";
-import type { UpgradeEventBody } from "./core/upgrade_event.ts";
+import type { UpdaterFailure } from "./failure_class.ts";
+import { upgradeFinding } from "./ledger.ts";
+import { SPACE_RESERVES, spaceProblem, type SpaceReserves, type UpgradeLoad } from "./space_rule.ts";
+import type { UpgradeEffect, UpgradeEffectKind } from "./upgrade_effect.ts";
+import type { UpgradeEventBody } from "./upgrade_event.ts";
 import { kernelsIn } from "./kernel_packages.ts";
 import type { PackageManager, StepResult, UpgradeHost } from "./ports.ts";
 import { protectedRemovals } from "./protected_packages.ts";

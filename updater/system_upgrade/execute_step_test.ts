@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import type { UpgradeEffect } from "./core/upgrade_effect.ts";
-import type { UpgradeEventBody } from "./core/upgrade_event.ts";
+import type { UpgradeEffect } from "./upgrade_effect.ts";
+import type { UpgradeEventBody } from "./upgrade_event.ts";
 import { executeStep } from "./execute_step.ts";
 import type { UpgradePlan } from "./parse_simulation.ts";
 import type { PackageState } from "./ports.ts";

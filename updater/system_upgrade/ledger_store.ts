@@ -8,8 +8,8 @@ import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { LEDGER_MAX_BYTES, LEDGER_RESERVE_SLOTS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { type RecordFormat, RecordStore } from "../record_store.ts";
-import { EMPTY_LEDGER, type Ledger, LEDGER_SCHEMA, ledgerDecoder } from "./core/ledger.ts";
+import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
+import { EMPTY_LEDGER, type Ledger, LEDGER_SCHEMA, ledgerDecoder } from "./ledger.ts";
 
 /** The ledger of one device. */
 export type LedgerStore = RecordStore<Ledger>;

@@ -14,13 +14,13 @@ import {
 } from "../../contracts/limits.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { loweredBound } from "../../lib/lowered_bound.ts";
+import { loweredBound } from "../../lib/config/bounds.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import { isSystemStopping, type SystemTool } from "../systemd/system_tool.ts";
+import { isSystemStopping, type SystemTool } from "../services/systemd/system_tool.ts";
 import type { UnitCommand } from "./apt/unit_command.ts";
-import { upgradeFinding } from "./core/ledger.ts";
-import { bootFilesOf, type Space, SPACE_PATHS } from "./core/space_rule.ts";
+import { upgradeFinding } from "./ledger.ts";
+import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 import { parseInhibitors } from "./parse_inhibitors.ts";
 import type { StepResult, UpgradeHost } from "./ports.ts";
 

@@ -4,7 +4,7 @@ import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
 import { REBOOT_RETRY_WINDOW_MS, REBOOT_UNDER_WAY_MS } from "../../contracts/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
-import type { ToolRun } from "../systemd/system_tool.ts";
+import type { ToolRun } from "../services/systemd/system_tool.ts";
 import { linuxHost } from "./linux_host.ts";
 
 /** A machine that goes down, or does not, some time after it was told to. */

@@ -9,13 +9,13 @@ import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.t
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { AdmissionLock } from "../admission_lock.ts";
-import { refuse } from "../core/admission.ts";
-import { systemTool } from "../systemd/system_tool.ts";
+import type { AdmissionLock } from "../machine/admission_lock.ts";
+import { refuse } from "../agent_upgrade/admission.ts";
+import { systemTool } from "../services/systemd/system_tool.ts";
 import { type AptBounds, aptPackageManager } from "./apt/apt_package_manager.ts";
 import { unitCommand } from "./apt/unit_command.ts";
-import type { BootFacts } from "./core/recover_run.ts";
-import type { Ledger } from "./core/ledger.ts";
+import type { BootFacts } from "./recover_run.ts";
+import type { Ledger } from "./ledger.ts";
 import type { StepContext } from "./execute_step.ts";
 import { LedgerStore } from "./ledger_store.ts";
 import { linuxHost, type RebootBounds } from "./linux_host.ts";

@@ -4,8 +4,8 @@
  *
  * @module
  */
-import type { UpgradeFinding } from "./core/ledger.ts";
-import type { Space } from "./core/space_rule.ts";
+import type { UpgradeFinding } from "./ledger.ts";
+import type { Space } from "./space_rule.ts";
 import type { UpgradePlan } from "./parse_simulation.ts";
 
 /** How a step ended. A finding has its reason from the adapter, which alone reads the words of foreign programs. */

@@ -15,11 +15,11 @@ import {
 import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { AdmissionLock } from "../admission_lock.ts";
-import { refuse } from "../core/admission.ts";
-import { admitUpgrade } from "./core/admit_upgrade.ts";
-import type { BootFacts } from "./core/recover_run.ts";
-import { statusOfRun } from "./core/upgrade_status.ts";
+import type { AdmissionLock } from "../machine/admission_lock.ts";
+import { refuse } from "../agent_upgrade/admission.ts";
+import { admitUpgrade } from "./admit_upgrade.ts";
+import type { BootFacts } from "./recover_run.ts";
+import { statusOfRun } from "./upgrade_status.ts";
 import type { UpgradeRunner } from "./upgrade_runner.ts";
 
 /** What became of a request: how the attempt stands, or why it does not begin. */

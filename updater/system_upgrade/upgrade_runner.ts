@@ -7,11 +7,11 @@
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { isUpgrading, type Ledger } from "./core/ledger.ts";
-import { type BootFacts, recoverRun } from "./core/recover_run.ts";
-import type { UpgradeEffect } from "./core/upgrade_effect.ts";
-import type { UpgradeEventBody } from "./core/upgrade_event.ts";
-import { type UpgradeOutcome, upgradeTransition } from "./core/upgrade_transition.ts";
+import { isUpgrading, type Ledger } from "./ledger.ts";
+import { type BootFacts, recoverRun } from "./recover_run.ts";
+import type { UpgradeEffect } from "./upgrade_effect.ts";
+import type { UpgradeEventBody } from "./upgrade_event.ts";
+import { type UpgradeOutcome, upgradeTransition } from "./upgrade_transition.ts";
 import { executeStep, type StepContext } from "./execute_step.ts";
 
 /** Where the runner keeps its ledger. */

@@ -11,7 +11,7 @@ import {
   HTTPS_REQUEST_TIMEOUT_MS,
 } from "../../../contracts/limits.ts";
 import { httpsFetcher } from "../../../lib/fetch/https_fetcher.ts";
-import { loweredBound } from "../../../lib/lowered_bound.ts";
+import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
 import { startArtifactHost } from "../../tls/artifact_host.ts";
 import { waitUntil } from "../../nats/wait_until.ts";

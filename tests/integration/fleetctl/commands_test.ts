@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { EmbeddedStore } from "../../../operator/stores/embedded.ts";
-import { RESOURCE_RULES } from "../../../operator/stores/resource_rules.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { RESOURCE_RULES } from "../../../fleet/stores/resource_rules.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../fakes/memory_fleet.ts";
 import { digest } from "../../fakes/operator_samples.ts";
 import { assertGolden } from "../../golden/golden.ts";

@@ -7,7 +7,7 @@ import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../../cont
 import { PROGRAMS } from "../../../build/programs.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import type { Bus, BusAdmin } from "../../../lib/bus/port.ts";
-import { EmbeddedStore } from "../../../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
 
 const USER = "ops";

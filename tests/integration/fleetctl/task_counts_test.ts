@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { targetsOfRun } from "../../../operator/cli/commands/task_devices_command.ts";
-import { BusFleet } from "../../../operator/cli/connection/open_fleet.ts";
-import type { TaskPhaseName } from "../../../operator/cli/invocation.ts";
+import { targetsOfRun } from "../../../fleetctl/commands/task_devices_command.ts";
+import { BusFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import type { TaskPhaseName } from "../../../fleetctl/invocation.ts";
 import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../fakes/scripted_system.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "../operator/nats_world.ts";

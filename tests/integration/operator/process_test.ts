@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { EmbeddedStore } from "../../../operator/stores/embedded.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { release } from "../../fakes/operator_samples.ts";
 import { ScriptedDevice } from "../../fakes/scripted_device.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";

@@ -5,10 +5,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { deviceSpecGroups } from "../../../operator/groups/device_spec_groups.ts";
-import { StoredDeploymentWrites } from "../../../operator/reconcile/deployment_writes.ts";
-import { StoreWrites } from "../../../operator/reconcile/fleet_writes.ts";
-import { EmbeddedStore } from "../../../operator/stores/embedded.ts";
+import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
+import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { DyingBus } from "../../fakes/dying_bus.ts";
 import { testOnNats } from "./nats_world.ts";

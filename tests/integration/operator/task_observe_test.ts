@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { Observer } from "../../../operator/reconcile/observer.ts";
+import { Observer } from "../../../operator/runtime/observer.ts";
 import { ObservedTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";

@@ -12,8 +12,8 @@ import {
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { refuse } from "../../../updater/core/admission.ts";
-import { updaterStateOf } from "../../../updater/core/projection.ts";
+import { refuse } from "../../../updater/agent_upgrade/admission.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/projection.ts";
 import { serveUpdaterSocket, type SocketBounds, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { FakeClock, settle } from "../../fakes/fake_clock.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../fakes/upgrade_samples.ts";

@@ -7,7 +7,7 @@ import { assertMatch } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
 import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";
-import { ImageRegistry } from "../../podman/image_registry.ts";
+import { ImageRegistry } from "../../integration/podman/image_registry.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 import { APP_IMAGE, askPodman, importAppImage, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";

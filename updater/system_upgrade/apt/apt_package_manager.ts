@@ -21,11 +21,11 @@ import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { makeDirectoryDurably } from "../../../lib/durable/make_directory.ts";
-import { loweredBound } from "../../../lib/lowered_bound.ts";
+import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Logger } from "../../../lib/log.ts";
-import { isSystemStopping, type SystemTool } from "../../systemd/system_tool.ts";
-import { type UpgradeFinding, upgradeFinding } from "../core/ledger.ts";
-import { configureUnit, kernelsUnit, upgradeUnit } from "../core/upgrade_status.ts";
+import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
+import { type UpgradeFinding, upgradeFinding } from "../ledger.ts";
+import { configureUnit, kernelsUnit, upgradeUnit } from "../upgrade_status.ts";
 import { oldKernels, parseKernels, removableKernels } from "../kernel_packages.ts";
 import { parseAudit } from "../parse_audit.ts";
 import {

@@ -17,9 +17,9 @@ import {
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { outputLines } from "../../process/output_lines.ts";
-import { signalName } from "../../systemd/job_outcome.ts";
-import { systemctl, type SystemTool } from "../../systemd/system_tool.ts";
-import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../systemd/unit_properties.ts";
+import { signalName } from "../../services/systemd/job_outcome.ts";
+import { systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
+import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
 import type { CommandEnd } from "./command_report.ts";
 import { commonUnitArguments } from "./unit_command.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { UNIT_STARTS_MAX } from "../../../contracts/limits.ts";
-import type { ToolRun } from "../../systemd/system_tool.ts";
+import type { ToolRun } from "../../services/systemd/system_tool.ts";
 import { FakeClock } from "../../../tests/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../tests/fakes/memory_file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";

@@ -6,8 +6,8 @@
 import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { bounded } from "../../../contracts/formats.ts";
 import type { CommandReport } from "../../../contracts/system_upgrade.ts";
-import type { UpdaterFailure } from "../core/failure_class.ts";
-import { type UpgradeFinding, upgradeFinding } from "../core/ledger.ts";
+import type { UpdaterFailure } from "../failure_class.ts";
+import { type UpgradeFinding, upgradeFinding } from "../ledger.ts";
 import { type AptStep, judgeFailure } from "./judge_failure.ts";
 
 /** How a command ended. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { bounded } from "../../../contracts/formats.ts";
-import type { UpdaterFailure } from "../core/failure_class.ts";
+import type { UpdaterFailure } from "../failure_class.ts";
 
 /** Steps whose failures differ in what they mean when nothing else is known; `begin`: the command was not even started. */
 export type AptStep = "begin" | "look" | "refresh" | "simulate" | "download" | "configure" | "upgrade";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { UNIT_STARTS_MAX } from "../../../contracts/limits.ts";
 import { FakeClock } from "../../../tests/fakes/fake_clock.ts";
 import type { runBounded, RunOutcome } from "../../process/run_bounded.ts";
-import type { ToolRun } from "../../systemd/system_tool.ts";
+import type { ToolRun } from "../../services/systemd/system_tool.ts";
 import { STEP_UNIT, unitCommand, type UnitCommandRun } from "./unit_command.ts";
 
 const NONE = { stdout: new Uint8Array(), stderr: new Uint8Array(), durationMs: 5 };

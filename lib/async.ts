@@ -1,0 +1,72 @@
+/**
+ * Waiting that an `AbortSignal` ends: the building blocks of every long-running loop.
+ *
+ * @module
+ */
+import { backoffMs, type BackoffOptions, type Clock } from "./deadline.ts";
+
+/** Calls `listener` when the signal aborts, at once if it already has. Disposing the result unsubscribes. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): Disposable {
+  if (signal?.aborted === true) listener();
+  else signal?.addEventListener("abort", listener, { once: true });
+  return { [Symbol.dispose]: () => signal?.removeEventListener("abort", listener) };
+}
+
+/** Resolves when the signal aborts. Its listener stays until then, so a loop uses {@link onAbort} instead. */
+export function aborted(signal: AbortSignal): Promise<undefined> {
+  return new Promise((resolve) => void onAbort(signal, () => resolve(undefined)));
+}
+
+/** Sleeps until the time is up or the signal aborts. Unlike {@link Clock.sleep} it never rejects. */
+export function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+  return clock.sleep(ms, signal).catch(() => {});
+}
+
+/** An interruptible pause for one loop. A wake-up while the loop is busy is not lost: it ends the next pause. */
+export class WakeUp {
+  readonly #clock: Clock;
+  #woken = Promise.withResolvers<void>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  wake(): void {
+    this.#woken.resolve();
+  }
+
+  /** Waits until the time is up, {@link wake} is called, or the signal aborts. Never rejects. */
+  async pause(ms: number, signal: AbortSignal): Promise<void> {
+    const waiting = new AbortController();
+    using _ = onAbort(signal, () => waiting.abort());
+    await Promise.race([pause(this.#clock, ms, waiting.signal), this.#woken.promise]);
+    this.#woken = Promise.withResolvers();
+    waiting.abort();
+  }
+}
+
+/** The pauses of a retry loop: they grow with each failure, with jitter, until a success resets them. */
+export class Backoff {
+  readonly #clock: Clock;
+  readonly #options: BackoffOptions;
+  #failures = 0;
+
+  constructor(clock: Clock, options: BackoffOptions) {
+    this.#clock = clock;
+    this.#options = options;
+  }
+
+  /** Counts a failure and returns how long to wait before the next try. */
+  nextMs(): number {
+    return backoffMs(this.#failures++, this.#options);
+  }
+
+  /** Counts a failure and waits for the next try, or until the signal aborts. Never rejects. */
+  pause(signal: AbortSignal): Promise<void> {
+    return pause(this.#clock, this.nextMs(), signal);
+  }
+
+  reset(): void {
+    this.#failures = 0;
+  }
+}

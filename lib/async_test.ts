@@ -1,0 +1,64 @@
+import { assertEquals } from "@std/assert";
+import { FakeClock, settle } from "../tests/fakes/fake_clock.ts";
+import { aborted, Backoff, onAbort, WakeUp } from "./async.ts";
+
+/** Whether a pause is over, once everything has run that can. */
+async function isOver(pause: Promise<void>): Promise<boolean> {
+  let over = false;
+  void pause.then(() => over = true);
+  await settle();
+  return over;
+}
+
+Deno.test("a pause ends at its time, by a wake-up, or with its signal, and leaves no sleep behind", async () => {
+  const clock = new FakeClock();
+  const wakeUp = new WakeUp(clock);
+  const { signal } = new AbortController();
+  const timed = wakeUp.pause(100, signal);
+  assertEquals(await isOver(timed), false);
+  await clock.advance(100);
+  assertEquals(await isOver(timed), true);
+  const woken = wakeUp.pause(100, signal);
+  wakeUp.wake();
+  assertEquals(await isOver(woken), true);
+  const ending = new AbortController();
+  const ended = wakeUp.pause(100, ending.signal);
+  ending.abort();
+  assertEquals(await isOver(ended), true);
+  assertEquals(await isOver(wakeUp.pause(100, ending.signal)), true);
+  assertEquals(clock.sleeping, 0);
+});
+
+Deno.test("a wake-up while nobody waits ends the next pause, and only that one", async () => {
+  const clock = new FakeClock();
+  const wakeUp = new WakeUp(clock);
+  const { signal } = new AbortController();
+  wakeUp.wake();
+  wakeUp.wake();
+  assertEquals(await isOver(wakeUp.pause(100, signal)), true);
+  const next = wakeUp.pause(100, signal);
+  assertEquals(await isOver(next), false);
+  await clock.advance(100);
+  assertEquals(await isOver(next), true);
+});
+
+Deno.test("onAbort() calls listeners that subscribe before or after the abort, but none that was disposed", async () => {
+  const controller = new AbortController();
+  const calls: string[] = [];
+  onAbort(controller.signal, () => calls.push("before"));
+  onAbort(controller.signal, () => calls.push("disposed"))[Symbol.dispose]();
+  const ended = aborted(controller.signal);
+  assertEquals(await isOver(ended), false);
+  controller.abort();
+  onAbort(controller.signal, () => calls.push("after"));
+  assertEquals(calls, ["before", "after"]);
+  assertEquals(await isOver(ended), true);
+});
+
+Deno.test("a backoff doubles up to its ceiling, starts over after a reset, and ends with its signal", async () => {
+  const backoff = new Backoff(new FakeClock(), { minMs: 100, maxMs: 300, random: () => 0.5 });
+  assertEquals(Array.from({ length: 4 }, () => backoff.nextMs()), [50, 100, 150, 150]);
+  backoff.reset();
+  assertEquals(backoff.nextMs(), 50);
+  assertEquals(await isOver(backoff.pause(AbortSignal.abort())), true);
+});

@@ -1,0 +1,20 @@
+/**
+ * Bounds: limits that a configuration may lower, for tests and small fleets, but never raise.
+ *
+ * @module
+ */
+import { type Decoder, integer, object, optional } from "../../contracts/codec.ts";
+
+/** The bounds in effect for a table of limits. */
+export type Bounds<Limits> = { readonly [Name in keyof Limits]: number };
+
+/** Decodes the `bounds` of a configuration: each name in `limits` is optional, from 1 up to its limit. */
+export function boundsDecoder<Limits extends Bounds<Limits>>(limits: Limits): Decoder<Partial<Bounds<Limits>>> {
+  const members = Object.entries<number>(limits).map(([name, limit]) => [name, optional(integer(1, limit))]);
+  return object(Object.fromEntries(members)) as Decoder<Partial<Bounds<Limits>>>;
+}
+
+/** The lower of a limit and its configured bound, if there is one. */
+export function loweredBound(limit: number, wanted: number | undefined): number {
+  return Math.min(limit, wanted ?? limit);
+}

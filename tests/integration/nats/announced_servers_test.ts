@@ -1,0 +1,107 @@
+import { assertEquals } from "@std/assert";
+import { connectBus } from "../../../lib/bus/connect.ts";
+import { dial } from "../../../lib/bus/dial.ts";
+import type { Bus } from "../../../lib/bus/port.ts";
+import { type FakePeer, greetingWith, type PeerBehaviour, saying, startFakePeer } from "../../nats/fake_peer.ts";
+import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
+import { testBusOptions } from "../../nats/test_bus.ts";
+import { startTlsNatsServer } from "../../nats/tls_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+
+/** Servers of a pool of two are each dialed within as many tries. */
+const TRIES = 6;
+
+/** A server that is only waited for; `dialed` says whether somebody came. */
+function startStranger(): FakePeer & { readonly dialed: () => boolean; readonly address: string } {
+  let dialed = false;
+  const peer = startFakePeer((conn, ended) => {
+    dialed = true;
+    return saying("")(conn, ended);
+  });
+  return { ...peer, dialed: () => dialed, address: peer.url.replace("nats://", "") };
+}
+
+/** Waits until the bus has tried several times to reconnect, and to no avail. */
+async function untilTried(bus: Bus, work: () => Promise<void>): Promise<void> {
+  let tries = 0;
+  bus.onStatus(({ kind }) => {
+    if (kind === "reconnecting") tries++;
+  });
+  await work();
+  await waitUntil("tries to reconnect", () => tries >= TRIES, 30_000);
+}
+
+/** Somebody on the way, who adds a host and another message to what a server says in clear. */
+function tamperingWith(server: NatsServer, address: string): PeerBehaviour {
+  return async (conn, ended) => {
+    const upstream = await Deno.connect({ hostname: "127.0.0.1", port: server.port });
+    const stop = () => upstream.close();
+    ended.addEventListener("abort", stop, { once: true });
+    const buffer = new Uint8Array(65_536);
+    const greeting = new TextDecoder().decode(buffer.subarray(0, await upstream.read(buffer) ?? 0));
+    const told = greeting.replace("{", `{"connect_urls":["${address}"],`);
+    await conn.write(new TextEncoder().encode(`${told}MSG upgrades 1 4\r\nevil\r\n`));
+    await Promise.all([conn.readable.pipeTo(upstream.writable), upstream.readable.pipeTo(conn.writable)]);
+  };
+}
+
+Deno.test("a host that was named before TLS gets no connection where TLS is demanded", async () => {
+  await using tls = await startTlsNatsServer();
+  const stranger = startStranger();
+  const tampering = startFakePeer(tamperingWith(tls.server, stranger.address));
+  const url = tampering.url.replace("nats://127.0.0.1", "tls://localhost");
+  const bus = await connectBus(testBusOptions({ url }, { tls: { caFile: tls.caFile } }));
+  await untilTried(bus, () => tampering.stop());
+  assertEquals(stranger.dialed(), false);
+  await bus.close();
+  await stranger.stop();
+});
+
+Deno.test("a message that was slipped in before TLS is none of the server's", async () => {
+  await using tls = await startTlsNatsServer();
+  const tampering = startFakePeer(tamperingWith(tls.server, "192.0.2.1:4222"));
+  const port = Number(new URL(tampering.url).port);
+  const context = {
+    signal: new AbortController().signal,
+    caFile: tls.caFile,
+    tlsRequired: false,
+    step: "dns" as const,
+  };
+  const { conn, encrypted, greeting } = await dial({ hostname: "localhost", port, tlsName: "" }, context);
+  assertEquals([encrypted, new TextDecoder().decode(greeting).split("\r\n").slice(1)], [true, [""]]);
+  conn.close();
+  await tampering.stop();
+});
+
+Deno.test("a host that a server names is a way back where the configuration has no TLS", async () => {
+  const stranger = startStranger();
+  const server = startFakePeer(greetingWith({ connect_urls: [stranger.address] }));
+  const bus = await connectBus(testBusOptions(server));
+  await server.stop();
+  await waitUntil("the other server to be dialed", stranger.dialed, 30_000);
+  await bus.close();
+  await stranger.stop();
+});
+
+/** Where a server takes connections of its cluster. */
+async function clusterUrl({ directory, pid }: NatsServer): Promise<string> {
+  return JSON.parse(await Deno.readTextFile(`${directory}/ports/nats-server_${pid}.ports`)).cluster[0];
+}
+
+Deno.test("a server that joins the cluster is a way back, since it is named over TLS", async () => {
+  const cluster = (routes: string[]) => `cluster: ${JSON.stringify({ name: "c", listen: "127.0.0.1:-1", routes })}`;
+  await using first = await startTlsNatsServer({ config: cluster([]) });
+  const bus = await connectBus(testBusOptions(first, { tls: { caFile: first.caFile } }));
+  const config = `${cluster([await clusterUrl(first.server)])}\n${first.config}`;
+  const second = await startNatsServer({ jetStream: false, config });
+  const servers: string[] = [];
+  bus.onStatus((status) => {
+    if (status.kind === "connected") servers.push(status.server);
+  });
+  await waitUntil("the route", async () => (await second.log()).includes("Route connection created"), 30_000);
+  await first.server.kill9();
+  await waitUntil("the way back", () => servers.length > 0, 30_000);
+  assertEquals(servers, [`127.0.0.1:${second.port}`]);
+  await bus.close();
+  await second.stop();
+});

@@ -1,0 +1,97 @@
+/** The port's conformance suite on a real Podman. */
+import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { containerContent } from "../../../contracts/container_content.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";
+import { hasRunc, podmanMissing, PodmanService } from "./podman_service.ts";
+
+const missing = await podmanMissing();
+const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
+
+async function realWorld(): Promise<EngineWorld> {
+  const service = await PodmanService.start();
+  const { registry } = service;
+  return {
+    engine: new PodmanEngine(service.socket),
+    image: service.image,
+    remoteImage: registry.add("app", service.layer),
+    unknownImage: `${registry.host}/none:1`,
+    damagedImage: registry.add("damaged", service.layer.slice(0, 1_024), true),
+    exit: async ({ id }, code) => {
+      const { code: failed, stderr } = await service.podman("exec", id, "/bin/sh", "-c", `echo ${code} > /exit`);
+      if (failed !== 0) throw new Error(stderr);
+    },
+    check: async ({ id }) => void await service.podman("healthcheck", "run", id),
+    secret: async (name, value) => {
+      await Deno.writeTextFile(`${service.directory}/secret`, value);
+      await service.podman("secret", "create", name, `${service.directory}/secret`);
+    },
+    volumes: async () => (await service.podman("volume", "ls", "--quiet")).stdout.split("\n").filter(Boolean),
+    close: () => service.close(),
+  };
+}
+
+Deno.test({
+  name: `Podman: an image of a private registry needs the device's login, which is read for each pull${skipped}`,
+  ignore: missing !== undefined,
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const { registry } = service;
+      const image = registry.add("private", service.layer);
+      registry.login = "device-1:s3cr3t!?>~";
+      const registryAuthFile = `${service.directory}/auth.json`;
+      const engine = new PodmanEngine(service.socket, { registryAuthFile });
+      const pull = () => engine.pull(image, AbortSignal.timeout(60_000));
+      const write = (login: string, mode: number) => {
+        const auths = { [registry.host]: { auth: btoa(login) }, "other.example": {} };
+        return Deno.writeTextFile(registryAuthFile, JSON.stringify({ auths }), { mode });
+      };
+      assertStringIncludes((await assertRejects(pull, FleetError)).message, "Cannot read the logins of registries");
+      await write("device-1:wrong", 0o600);
+      assertStringIncludes((await assertRejects(pull, FleetError)).message, "unauthorized");
+      await write(registry.login, 0o600);
+      await pull();
+      await Deno.chmod(registryAuthFile, 0o644);
+      const error = await assertRejects(pull, FleetError);
+      assertStringIncludes(error.message, "its mode is 0644");
+      assertEquals([error.code, error.message.includes("s3cr3t")], ["E_ENGINE_PULL", false]);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+Deno.test({
+  name: `Podman: limits of a container are the kernel's${skipped}`,
+  ignore: missing !== undefined || !await hasRunc(),
+  fn: async () => {
+    const service = await PodmanService.start();
+    try {
+      const limits = { memoryMiB: 64, cpuPercent: 150 };
+      const content = containerContent({ name: "app", image: service.image, command: ["/bin/sh"], limits });
+      const id = await new PodmanEngine(service.socket).create({ ...content, name: "app" });
+      const format = "{{.HostConfig.Memory}} {{.HostConfig.CpuQuota}} {{.HostConfig.CpuPeriod}}";
+      const { stdout } = await service.podman("inspect", "--format", format, id);
+      assertEquals(stdout.trim(), `${64 * 1_048_576} 150000 100000`);
+    } finally {
+      await service.close();
+    }
+  },
+});
+
+for (const { name, run } of ENGINE_SUITE) {
+  Deno.test({
+    name: `Podman: ${name}${skipped}`,
+    ignore: missing !== undefined,
+    fn: async () => {
+      const world = await realWorld();
+      try {
+        await run(world);
+      } finally {
+        await world.close();
+      }
+    },
+  });
+}

@@ -1,0 +1,142 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { replaceFile } from "../../../lib/durable/replace_file.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/projection.ts";
+import { type UpdaterRecord } from "../../../updater/agent_upgrade/record.ts";
+import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import type { StartOutcome, StopOutcome } from "../../../updater/agent_upgrade/ports.ts";
+import type { RepairResponse } from "../../../updater/repair/repair_protocol.ts";
+import { RepairService } from "../../../updater/repair/repair_service.ts";
+import { fetcherOf, PATHS, proberOf, runningAgent, type Scenario, setUpDisk } from "../crash/simulated_device.ts";
+import { type AgentBehaviour, agentBinary, SimulatedService } from "../crash/simulated_service.ts";
+import { FakeClock } from "../../fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+
+/** A previous agent that never gets READY. */
+const SCENARIO: Scenario = { name: "repair", candidate: "exits-1", previous: "never-ready", ends: "failed" };
+
+/** A unit whose start ends with its stop only, as that of an agent which waits and waits. */
+class WaitingService extends SimulatedService {
+  #cancel: ((outcome: StartOutcome) => void) | undefined;
+  waits = false;
+
+  override async start(): Promise<StartOutcome> {
+    const outcome = await super.start();
+    if (outcome.kind !== "failed" || outcome.result !== "timeout" || !this.waits) return outcome;
+    return await new Promise((resolve) => this.#cancel = resolve);
+  }
+
+  override stop(): Promise<StopOutcome> {
+    this.#cancel?.({ kind: "no-verdict", why: "canceled", message: "a stop came" });
+    return super.stop();
+  }
+}
+
+interface Device {
+  readonly interpreter: Interpreter;
+  readonly disk: MemoryFileSystem;
+  readonly services: WaitingService;
+  /** Versions that were started, and how often. */
+  readonly starts: ReadonlyMap<string, number>;
+  select(version: string): Promise<RepairResponse>;
+}
+
+/** An updater in the middle of something, with a clock that stands still: what it waits for does not come by itself. */
+async function device(record: UpdaterRecord | undefined, waits: boolean): Promise<Device> {
+  assert(record !== undefined);
+  const disk = new MemoryFileSystem();
+  await setUpDisk(disk, SCENARIO);
+  const process = { ...runningAgent(SCENARIO), running: null };
+  const services = new WaitingService(disk, PATHS.agentLink, process, () => Promise.resolve());
+  services.waits = waits;
+  const { store } = await JournalStore.open(disk, PATHS);
+  await store.store(record);
+  const interpreter = new Interpreter({
+    record,
+    store,
+    context: {
+      fs: disk,
+      paths: PATHS,
+      fetcher: fetcherOf(SCENARIO),
+      prober: proberOf(SCENARIO),
+      services,
+      clock: new FakeClock(),
+      log: silentLogger,
+    },
+    onFatal: (error) => {
+      throw error;
+    },
+  });
+  const facts = { updaterVersion: "1.0.0", capabilities: ["https"], admitting: false };
+  const state = () => Promise.resolve(updaterStateOf(interpreter.record, facts));
+  const repairs = new RepairService({ interpreter, services, fs: disk, paths: PATHS, state });
+  return {
+    interpreter,
+    disk,
+    services,
+    starts: process.starts,
+    select: (version) => repairs.handle({ request: "select", version }),
+  };
+}
+
+async function install({ disk }: Device, version: string, behaviour: AgentBehaviour): Promise<void> {
+  await replaceFile(disk, binaryPath(PATHS, version), agentBinary(version, behaviour), { mode: 0o755 });
+}
+
+for (const state of ["rolling-back", "failed (restart)", "activating (stopping)", "activating (starting)"]) {
+  for (const waits of [false, true]) {
+    const what = waits ? "a start that waits for READY" : "a pause before the next try";
+    Deno.test(`root steps in during ${what}: ${state}`, async () => {
+      const one = await device(SAMPLE_RECORDS[state], waits);
+      (await one.interpreter.recover())();
+      await waitUntil("the previous agent to be started", () => one.starts.get("1.0.0") === 1);
+      if (!waits) await waitUntil("the pause", () => one.interpreter.record.transaction?.detail !== undefined);
+      await install(one, "0.9.0", "ready");
+      const repaired = await one.select("0.9.0");
+      assert(repaired.ok, JSON.stringify(repaired));
+      assertEquals(repaired.report.selectedPath, binaryPath(PATHS, "0.9.0"));
+      assertEquals(repaired.report.state.transaction?.phase, "failed");
+      assertEquals([one.starts.get("1.0.0"), one.starts.get("0.9.0")], [1, 1]);
+      const { record } = await JournalStore.open(one.disk, PATHS);
+      assertEquals(record, one.interpreter.record);
+    });
+  }
+}
+
+Deno.test("a choice that does not get ready either is tried on, and root may choose again", async () => {
+  const one = await device(SAMPLE_RECORDS["rolling-back"], false);
+  (await one.interpreter.recover())();
+  await install(one, "0.8.0", "never-ready");
+  await install(one, "0.9.0", "ready");
+  const first = await one.select("0.8.0");
+  assert(!first.ok);
+  assertStringIncludes(first.error.message, "version 0.8.0 is not ready yet, and is tried again");
+  assertEquals(one.interpreter.record.transaction?.phase, "rolling-back");
+  assertEquals((await one.select("0.9.0")).ok, true);
+});
+
+Deno.test("a choice that ends by itself leaves a device that waits for the next one", async () => {
+  const one = await device(SAMPLE_RECORDS["rolling-back"], false);
+  (await one.interpreter.recover())();
+  await install(one, "0.8.0", "exits-1");
+  await install(one, "0.9.0", "ready");
+  const first = await one.select("0.8.0");
+  assert(!first.ok);
+  assertStringIncludes(first.error.message, "version 0.8.0 did not start");
+  assertEquals(one.interpreter.record.transaction?.phase, "rollback-failed");
+  assertEquals((await one.select("0.9.0")).ok, true);
+});
+
+Deno.test("there is nothing to repair while an agent runs", async () => {
+  for (const state of ["no transaction", "preparing", "committed", "failed"]) {
+    const one = await device(SAMPLE_RECORDS[state], false);
+    const refused = await one.select("1.0.0");
+    assert(!refused.ok, state);
+    assertStringIncludes(refused.error.message, "there is nothing to repair");
+    assertEquals(one.starts.size, 0, state);
+  }
+});

@@ -1,0 +1,147 @@
+/**
+ * An operator's part for tasks that a test moves step by step: it sees what is there when it is told to look, and works
+ * when it is told to work.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { isFleetError } from "../../../contracts/errors.ts";
+import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../contracts/limits.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
+import { holdDocument } from "../../../operator/devices/bus_documents.ts";
+import { FleetView } from "../../../operator/devices/fleet_view.ts";
+import { Interner } from "../../../operator/runtime/interner.ts";
+import { WriteThrottle } from "../../../operator/runtime/write_throttle.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { EndedRuns } from "../../../operator/tasks/ended_runs.ts";
+import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
+import { RunView } from "../../../operator/tasks/run_view.ts";
+import type { TaskContext } from "../../../operator/tasks/task_context.ts";
+import { TaskRunReconciler } from "../../../operator/tasks/task_run_reconciler.ts";
+import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { type FakeClock, settle } from "../../fakes/fake_clock.ts";
+import type { MemoryBroker, MemoryBus } from "../../fakes/memory_bus.ts";
+import { scriptedGroups } from "../../fakes/scripted_groups.ts";
+
+/** How long an operator of a model waits for what may only not be there yet, in ms. */
+export const SETTLE_MS = 1_000;
+
+/** One life of an operator. */
+export class ModelOperator {
+  readonly bus: MemoryBus;
+  readonly #store: EmbeddedStore;
+  readonly #groups: GroupAnswers;
+  /** Groups as it saw them last. */
+  readonly #told = new Map<string, readonly string[]>();
+  readonly #fleet = new FleetView();
+  readonly #interner = new Interner();
+  readonly #runs = new RunView();
+  readonly #intents: IntentIndex;
+  readonly #ending = new AbortController();
+  readonly #ended: EndedRuns;
+  readonly #reconciler: TaskRunReconciler;
+  #known = new Map<string, string>();
+  /** Runs that it knows only by what is left of them, or that it has seen before. */
+  readonly #unknown = new Set<string>();
+
+  private constructor(bus: MemoryBus, store: EmbeddedStore, groups: GroupAnswers, clock: FakeClock) {
+    this.bus = bus;
+    this.#store = store;
+    this.#groups = groups;
+    const bucket = (name: BucketName) => bus.bucket(name);
+    this.#intents = new IntentIndex({
+      onIntent: (runId, deviceId) => {
+        this.#ended.takeIntent(runId, deviceId);
+        this.#reconciler.takeIntent(runId, deviceId);
+      },
+      share: (id) => id,
+      log: silentLogger,
+    });
+    const context: TaskContext = {
+      fleet: this.#fleet,
+      runs: this.#runs,
+      intents: this.#intents,
+      store,
+      bucket,
+      writes: new StoredTaskWrites(store, bucket),
+      groups: scriptedGroups(
+        ({ metadata }) => Promise.resolve(this.#told.get(metadata.name) ?? []),
+        (device) => groups.groupsOf(device),
+      ),
+      time: { nowMs: () => clock.nowMs() },
+      clock,
+      log: silentLogger,
+      retry: { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS },
+      settleMs: SETTLE_MS,
+      look: () => {},
+    };
+    this.#ended = new EndedRuns(context, new WriteThrottle(0, clock), this.#ending.signal);
+    this.#reconciler = new TaskRunReconciler(context, new WriteThrottle(0, clock), this.#ended, this.#ending.signal);
+  }
+
+  /** A new life. */
+  static async start(broker: MemoryBroker, groups: GroupAnswers, clock: FakeClock): Promise<ModelOperator> {
+    const bus = broker.connect({ nowMs: () => clock.nowMs() });
+    return new ModelOperator(bus, new EmbeddedStore(await bus.bucket(BUCKETS.resources)), groups, clock);
+  }
+
+  /** Looks at devices, runs and intents; without it, it goes on with what it saw last. */
+  async look(): Promise<void> {
+    await this.#lookAtDevices();
+    const runs = await this.#store.list("TaskRun");
+    const names = new Map(runs.map(({ metadata }) => [metadata.name, metadata.uid]));
+    for (const name of this.#known.keys()) {
+      if (names.has(name)) continue;
+      for (const runId of this.#runs.takeEvent({ kind: "delete", name })) this.#unknown.add(runId);
+    }
+    for (const run of runs) this.#runs.takeEvent({ kind: "put", resource: run });
+    this.#known = names;
+    this.#intents.takeEvent({ kind: "restarted" });
+    const intents = await this.bus.bucket(BUCKETS.systemUpgradeIntent);
+    await intents.snapshot("*.*", (entry) => this.#intents.takeEvent({ kind: "entry", entry }));
+    this.#intents.takeEvent({ kind: "current" });
+    const plans = await this.bus.bucket(BUCKETS.taskPlan);
+    await plans.snapshot("*", ({ key }) => {
+      if (this.#ended.takePlan(key)) this.#unknown.add(key);
+    });
+  }
+
+  async #lookAtDevices(): Promise<void> {
+    const there = new Set<string>();
+    for (const device of await this.#store.list("Device")) {
+      const id = device.metadata.name;
+      there.add(id);
+      this.#fleet.putDevice(device);
+      const version = Math.max(Number(this.#fleet.toldVersion), Number(device.metadata.resourceVersion));
+      this.#fleet.toldVersion = String(version);
+      // A source that fails tells nothing: what was told stays.
+      await this.#groups.groupsOf(device).then((groups) => this.#told.set(id, groups), () => {});
+    }
+    for (const id of [...this.#fleet.deviceIds]) if (!there.has(id)) this.#fleet.dropDevice(id, null);
+    await (await this.bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
+      const info = holdDocument(BUCKETS.deviceInfo, entry, this.#interner);
+      this.#fleet.putDocument(BUCKETS.deviceInfo, entry.key, info);
+    });
+  }
+
+  /** Reconciles everything that it knows once. Errors are what an operator would try again. */
+  async work(): Promise<void> {
+    const runIds = new Set([...this.#runs.runIds, ...this.#intents.runIds, ...this.#unknown]);
+    for (const runId of runIds) {
+      try {
+        await this.#reconciler.reconcile(runId);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+      }
+      await settle();
+    }
+  }
+
+  /** Ends this life, wherever it is. */
+  async stop(): Promise<void> {
+    this.#ending.abort();
+    await Promise.all([this.#reconciler.close(), this.#ended.close()]);
+    await this.bus.close();
+  }
+}
