@@ -26,7 +26,6 @@ mv -f "$temp" "$4"
 sync "\${4%/*}"
 `;
 
-/** Issue 5. */
 const MEMORY_GROWTH_MAX_MIB = 16;
 
 const directory = await benchDirectory();

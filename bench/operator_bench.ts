@@ -1,6 +1,6 @@
 /**
- * What one event costs the operator in a fleet of 100,000 devices, against the same event in a fleet of 1,000: promise 5
- * of DESIGN 1. And what the view of such a fleet costs in memory.
+ * What one event costs the operator in a fleet of 100,000 devices, against the same event in a fleet of 1,000.
+ * Also measures the memory that the cache of such a fleet takes.
  *
  * @module
  */

@@ -15,7 +15,7 @@ import { SNAPSHOT_READERS, type SnapshotReaderName } from "./snapshot_readers.ts
 import { SNAPSHOT_SIZES } from "./snapshot_sizes.ts";
 
 const LIBRARY = ["kv-keys", "ordered-consumer"] as const;
-/** Of 100k keys: issue 3. */
+/** For 100,000 keys. */
 const TIME_AIM_MS = 600;
 const MEMORY_AIM_MIB = 64;
 const LARGE = "100k";

@@ -23,11 +23,11 @@ Makes a release folder: programs, SHA256SUMS, an OCI layout, systemd units and i
 
   PROGRAM          ${Object.keys(PROGRAMS).join(", ")}; default: all of them
   --version V      the version that is compiled in; default: the one in deno.json
-  --arch LIST      of the compiled programs; default: ${ARCHITECTURES.join(",")}
-  --format LIST    default: ${FORMS.join(",")}
+  --arch LIST      architectures to compile for; default: ${ARCHITECTURES.join(",")}
+  --format LIST    build types; default: ${FORMS.join(",")}
   --out DIR        the release folder, replaced whole; default: dist/release
-  --runtime FILE   a deno to put into the release for the script form; may be repeated, once per architecture
-  --deno PATH      the deno that scripts name; default: ${DEVICE_DENO_PATH}, where install.sh puts it
+  --runtime FILE   a deno to put into the release for script builds; may be repeated, once per architecture
+  --deno PATH      the deno that runs script builds; default: ${DEVICE_DENO_PATH}, where install.sh puts it
   --prelude FILE   JavaScript that runs before every program: for labs
 
 environment:

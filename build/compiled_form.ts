@@ -1,6 +1,6 @@
 /**
  * The compiled form of a program: the bundle behind a base runtime, one file of 80 to 90 MiB that needs nothing on the
- * device (DESIGN 11).
+ * device.
  *
  * @module
  */

@@ -32,7 +32,7 @@ export interface DeviceRequestTerms {
 
 /** Lines of the usage. */
 export const CUT_OPTIONS_USAGE = `  --cuts N         how many times power-cuts cuts the power; default: ${DEFAULT_CUTS}
-  --seed S         repeats the moments of the cuts of an earlier run; default: a fresh one, which is printed`;
+  --seed S         repeats the power cuts of an earlier run; default: a fresh one, which is printed`;
 
 function integer(name: string, text: string, minimum: number, maximum: number): number {
   const value = Number(text);

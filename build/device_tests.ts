@@ -59,7 +59,7 @@ export async function runDeviceCommand(command: DeviceCommand, args: readonly st
     return 1;
   }
   if (request.imagesOnly) return 0;
-  await write(`${name}: where power is cut, --cuts ${request.cuts} --seed ${request.seed} repeats the moments\n`);
+  await write(`${name}: to repeat these power cuts, use --cuts ${request.cuts} --seed ${request.seed}\n`);
   try {
     return await command.run(request) ? 0 : 1;
   } catch (error) {

@@ -1,5 +1,5 @@
 /**
- * An OCI image layout with the agent's artifacts, for `oci://` releases (DESIGN 5, Fetch; OCI Image Specification 1.1).
+ * An OCI image layout with the agent's artifacts, for `oci://` releases (OCI Image Specification 1.1).
  *
  * @module
  */

@@ -16,7 +16,7 @@ export interface Program {
   readonly v8Flags: readonly string[];
 }
 
-/** The names of the product's programs (DESIGN 2). */
+/** The names of the product's programs. */
 export type ProgramName = "fleet-agent" | "fleet-updater" | "fleet-operator" | "fleetctl";
 
 /*

@@ -1,5 +1,5 @@
 /**
- * Runs a finished artifact once: it counts as built when it says what it is (DESIGN 11).
+ * Runs a finished artifact once: it counts as built when it says what it is.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * The script form of a program: one executable file of about 0.3 MiB that runs on an installed deno (DESIGN 11).
+ * The script form of a program: one executable file of about 0.3 MiB that runs on an installed deno.
  *
  * @module
  */

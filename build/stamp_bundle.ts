@@ -4,7 +4,7 @@
  * @module
  */
 
-/** How a program is packaged (DESIGN 11). */
+/** How a program is packaged. */
 export type BuildForm = "script" | "compiled";
 
 const VERSION_PLACEHOLDER_REGEXP = /(["'`])0\.0\.0-unbuilt\1/g;

@@ -1,6 +1,5 @@
 /**
- * Which test suites there are: `unit` beside the sources, `doc` for the examples in docstrings, and one per folder
- * under `tests/` for what crosses modules or touches the outside.
+ * Sorts the tests of a source tree into the suites of `./dev test`.
  *
  * @module
  */
@@ -8,69 +7,50 @@
 /** One run of `deno test`. */
 export interface TestSuite {
   readonly name: string;
-  /** Arguments of `deno test` after the common ones: flags, files and folders. */
+  /** Arguments of `deno test` after the common ones: flags and files. */
   readonly args: readonly string[];
-  /** Whether the suite belongs to the quick check of every edit (`./dev ok`). */
+  /** Whether `./dev ok` runs it. */
   readonly quick: boolean;
 }
 
-/** What of a source tree decides the suites: paths relative to its root, with `/` between the names. */
-export type SourcePaths = readonly string[];
+/** The slow suites with their folders under `tests/`. Every other test is a unit test, so none can be left out. */
+const SLOW_SUITES: Readonly<Record<string, readonly string[]>> = {
+  conformance: ["conformance"],
+  simulation: ["simulation"],
+  integration: ["integration"],
+  e2e: ["e2e"],
+  compatibility: ["compatibility"],
+  lab: ["lab", "vm"],
+};
 
-/** Whether the examples in the docstrings of a file are a promise to its users. */
+const PUBLIC_REGEXP = /^(?:mod\.ts|contracts\/|lib\/)/;
+
+/** Whether the examples in a file's docstrings are public, and therefore run as tests. */
 export function isDocumented(path: string): boolean {
-  return DOCUMENTED_REGEXP.test(path) && path.endsWith(".ts") && !TEST_FILE_REGEXP.test(path);
+  return PUBLIC_REGEXP.test(path) && path.endsWith(".ts") && !isTest(path);
 }
-
-const TEST_FILE_REGEXP = /(?:^|\/)[^/]+_test\.ts$/;
-const UNIT_ROOTS = [
-  "contracts/",
-  "lib/",
-  "updater/",
-  "agent/",
-  "operator/",
-  "fleet/",
-  "fleetctl/",
-  "build/",
-  "demo/",
-  "bench/",
-  "deploy/",
-];
-/** Folders under `tests/` with quick tests of the tree itself. */
-const QUICK_FOLDERS = ["architecture"];
-/** Folders under `tests/` that hold what other tests use; their own tests are unit tests. */
-const SUPPORT_FOLDERS = ["assert", "fakes"];
-/** The public surface, whose examples must run. */
-const DOCUMENTED_REGEXP = /^(?:mod\.ts|contracts\/|lib\/)/;
 
 /**
- * The suites of a tree, quick ones first; a suite without tests is left out.
+ * The suites that have tests, quick ones first.
  *
- * @param withExamples those of the paths that have a code block in a docstring
+ * @param paths Every file, relative to the root of the tree
+ * @param withExamples Those that have a code block in a docstring
  */
-export function testSuites(paths: SourcePaths, withExamples: SourcePaths): TestSuite[] {
-  const tests = paths.filter((path) => TEST_FILE_REGEXP.test(path));
-  const documented = withExamples.filter(isDocumented);
+export function testSuites(paths: readonly string[], withExamples: readonly string[]): TestSuite[] {
+  const tests = Object.groupBy(paths.filter(isTest), suiteOf);
   const suites: TestSuite[] = [
-    { name: "unit", args: ["--parallel", ...tests.filter(isUnitTest)], quick: true },
-    { name: "doc", args: ["--doc", ...documented], quick: true },
-    ...testFolders(tests).map((folder) => ({
-      name: folder,
-      args: tests.filter((path) => path.startsWith(`tests/${folder}/`)),
-      quick: QUICK_FOLDERS.includes(folder),
-    })),
+    { name: "unit", args: ["--parallel", ...tests.unit ?? []], quick: true },
+    { name: "doc", args: ["--doc", ...withExamples.filter(isDocumented)], quick: true },
+    ...Object.keys(SLOW_SUITES).map((name) => ({ name, args: tests[name] ?? [], quick: false })),
   ];
-  return suites.filter((suite) => suite.args.some((arg) => !arg.startsWith("--")))
-    .sort((a, b) => Number(b.quick) - Number(a.quick));
+  return suites.filter((suite) => suite.args.some((arg) => !arg.startsWith("--")));
 }
 
-function isUnitTest(path: string): boolean {
-  return [...UNIT_ROOTS, ...SUPPORT_FOLDERS.map((folder) => `tests/${folder}/`)].some((root) =>
-    path.startsWith(root)
-  ) || !path.includes("/");
+function isTest(path: string): boolean {
+  return path.endsWith("_test.ts");
 }
 
-function testFolders(tests: SourcePaths): string[] {
-  const folders = tests.flatMap((path) => /^tests\/([^/]+)\//.exec(path)?.[1] ?? []);
-  return [...new Set(folders)].filter((folder) => !SUPPORT_FOLDERS.includes(folder)).sort();
+function suiteOf(path: string): string {
+  const contains = (folder: string) => path.startsWith(`tests/${folder}/`);
+  return Object.entries(SLOW_SUITES).find(([, folders]) => folders.some(contains))?.[0] ?? "unit";
 }

@@ -16,12 +16,15 @@ const TREE = [
 ];
 const EXAMPLES = ["mod.ts", "contracts/ids_test.ts", "lib/log.ts", "tests/simulation/crash/matrix.ts"];
 
-Deno.test("testSuites() finds the unit tests, the documented files and one suite per folder of tests", () => {
+Deno.test("testSuites() sorts every test into one suite, and finds the documented files", () => {
   assertEquals(testSuites(TREE, EXAMPLES), [
-    { name: "unit", args: ["--parallel", "contracts/ids_test.ts", "tests/fakes/clock_test.ts"], quick: true },
+    {
+      name: "unit",
+      args: ["--parallel", "contracts/ids_test.ts", "tests/fakes/clock_test.ts", "tests/architecture/rules_test.ts"],
+      quick: true,
+    },
     { name: "doc", args: ["--doc", "mod.ts", "lib/log.ts"], quick: true },
-    { name: "architecture", args: ["tests/architecture/rules_test.ts"], quick: true },
-    { name: "crash", args: ["tests/simulation/crash/matrix_test.ts"], quick: false },
+    { name: "simulation", args: ["tests/simulation/crash/matrix_test.ts"], quick: false },
   ]);
 });
 
@@ -34,10 +37,10 @@ Deno.test("selectSuites() picks by name and by kind, and passes the rest on", ()
     const selection = selectSuites(testSuites(TREE, EXAMPLES), args);
     return typeof selection === "string" ? selection : selection.suites.map((suite) => suite.name);
   };
-  assertEquals(names(), ["unit", "doc", "architecture", "crash"]);
-  assertEquals(names("--quick"), ["unit", "doc", "architecture"]);
-  assertEquals(names("--outside"), ["crash"]);
-  assertEquals(names("crash", "unit", "--", "--filter", "x"), ["unit", "crash"]);
+  assertEquals(names(), ["unit", "doc", "simulation"]);
+  assertEquals(names("--quick"), ["unit", "doc"]);
+  assertEquals(names("--outside"), ["simulation"]);
+  assertEquals(names("simulation", "unit", "--", "--filter", "x"), ["unit", "simulation"]);
   assertStringIncludes(String(names("crush")), 'no suite "crush"');
   assertStringIncludes(String(names("--fast")), "unknown option: --fast");
 });

@@ -13,8 +13,8 @@ import { type DeviceCommand, runDeviceCommand, runDeviceTests } from "./device_t
 
 const USAGE = `usage: ./dev vm [--system SYSTEM]... [--cuts N] [--seed S] [--images] [--list] [SCENARIO...]
 
-Boots devices as virtual machines, installs them with install.sh, and runs scenarios on them, with reboots and cuts of
-power. Needs root, qemu, mmdebstrap and mkfs.ext4; without them it says so and runs nothing.
+Boots devices as virtual machines, installs them with install.sh, and runs scenarios on them, with reboots and power
+cuts. Needs root, qemu, mmdebstrap and mkfs.ext4; without them it says so and runs nothing.
 
   SCENARIO         only these; default: all of them
   --system SYSTEM  only this one: ${VM_SYSTEMS.join(", ")}; default: ${VM_SYSTEMS[0]}

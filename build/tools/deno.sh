@@ -86,7 +86,7 @@ install_deno() {
     rm -f -- "$TEMP/deno"
     "$method" || continue
     if ! deno_digest_ok "$TEMP/deno"; then
-      say "the deno of ${method#deno_from_} has not the pinned SHA-256; it is not used"
+      say "the deno of ${method#deno_from_} does not match the pinned SHA-256; skipping it"
       continue
     fi
     publish "$TEMP/deno" deno

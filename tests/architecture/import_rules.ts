@@ -20,7 +20,7 @@ const CONTRACTS_BUILTINS: Readonly<Record<string, readonly string[]>> = {
   "contracts/digest.ts": ["node:crypto"],
 };
 
-/** The packages that each part of the product may import (DESIGN 10); a part that is not listed may import none. */
+/** The packages that each part of the product may import; a part that is not listed may import none. */
 const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]])[] = [
   ["lib/bus/", ["npm:@nats-io/"]],
   ["fleetctl/", ["npm:commander", "npm:yaml"]],
@@ -63,6 +63,18 @@ export const libraryLayer: ArchitectureRule = {
         return "the library outside lib/bus imports it";
       }
       return allowed.some((start) => target.startsWith(start)) ? null : "the library imports from outside its layer";
+    }),
+};
+
+/** What the control plane's programs share knows none of them, and stays off the devices. */
+export const fleetLayer: ArchitectureRule = {
+  name: "fleet imports no program, and agent and updater do not import it",
+  check: (graph) =>
+    forEachImport(graph, ({ path }, { target }) => {
+      if (isTest(path)) return null;
+      if (/^(?:agent|updater)\//.test(path) && target.startsWith("fleet/")) return "a device program imports fleet";
+      const importsProgram = PROGRAM_FOLDERS.some((folder) => target.startsWith(folder));
+      return path.startsWith("fleet/") && importsProgram ? "fleet imports a program" : null;
     }),
 };
 
@@ -150,6 +162,7 @@ export const noImportCycles: ArchitectureRule = {
 export const IMPORT_RULES: readonly ArchitectureRule[] = [
   contractsStandAlone,
   libraryLayer,
+  fleetLayer,
   programsStandApart,
   packagesInTheirPlace,
   packagesByName,

@@ -45,8 +45,18 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: imports.fleetLayer,
+    bad: [
+      file("fleet/a.ts", ["operator/main.ts"]),
+      file("fleet/a.ts", ["fleetctl/main.ts"]),
+      file("agent/a.ts", ["fleet/a.ts"]),
+    ],
+    good: [file("fleet/a.ts", ["lib/bus/port.ts"]), file("fleetctl/a.ts", ["fleet/a.ts"])],
+  },
+  {
     rule: imports.programsStandApart,
     bad: [
+      file("fleetctl/main.ts", ["operator/config.ts"]),
       file("agent/main.ts", ["updater/paths.ts"]),
       file("updater/main.ts", ["agent/config.ts"]),
       file("operator/main.ts", ["agent/config.ts"]),

@@ -11,7 +11,7 @@ import { type ArchitectureRule, isProduct, isTest, type SourceGraph, type Violat
 const MAX_FILE_LINES = 400;
 
 /** The product's only places that print for a person or write the log. */
-const CONSOLE_FILES = ["lib/log.ts", "fleetctl/output.ts"];
+const CONSOLE_FILES = ["lib/log.ts"];
 
 const EMPTY_NAME_REGEXP = /(?:^|\/)(?:utils?|helpers?|common|misc|shared)(?:\/|(?:_test)?\.ts$)/;
 const CONSOLE_REGEXP = /\bconsole\s*(?:\.|\?\.|\[)/;

@@ -1,5 +1,5 @@
 /**
- * What a device must be and become after its power was cut, by the recovery table of `Fleet agent upgrades`: stated here
+ * What a device must be and become after its power was cut, by the updater's recovery table: stated here
  * once more, and not taken from the updater.
  *
  * @module

@@ -1,5 +1,5 @@
 /**
- * One cut of a device's power and what must be true afterwards (issue 4, Power cuts): the device boots and is reachable,
+ * One cut of a device's power and what must be true afterwards: the device boots and is reachable,
  * its journal is in a state of the recovery table, the link selects one agent, which becomes READY, the status arrives in
  * NATS. The next round begins the next attempt.
  *

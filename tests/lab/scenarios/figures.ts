@@ -1,5 +1,5 @@
 /**
- * The figures of issue 4: each is measured by the service manager's own log, on its monotonic clock.
+ * Restart and rollback times: each is measured by the service manager's own log, on its monotonic clock.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * Cuts of power at random moments (issue 4, Power cuts).
+ * Cuts of power at random moments.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * Cuts of power while a device upgrades its system (issue 6, Proof): at moments that the device itself holds until the
+ * Cuts of power while a device upgrades its system: at moments that the device itself holds until the
  * power is gone. Afterwards it boots, has its agent, and says how the attempt ended; the next run puts everything in order.
  *
  * @module
@@ -11,7 +11,7 @@ import type { LabFleet } from "../lab_fleet.ts";
 import { assertSound, type Scenario } from "../scenario.ts";
 import { type AptLab, FAST_APT, packagePair, withApt } from "../system_upgrade_lab.ts";
 
-/** A moment at which the power of a device goes, and what that leads to by the specification. */
+/** A moment at which the power of a device goes, and what must follow. */
 interface SystemCut {
   readonly moment: "simulating" | "unpacking" | "configuring" | "auditing" | "rebooting" | "stopping" | "starting";
   readonly what: string;

@@ -1,5 +1,5 @@
 /**
- * System upgrades on a booted device, against a signed repository of the test (issue 6, Proof).
+ * System upgrades on a booted device, against a signed repository of the test.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * A task run as a person starts it: `fleetctl`, the operator, the agent, the updater and apt, each as it is (issue 6).
+ * A task run as a person starts it: `fleetctl`, the operator, the agent, the updater and apt, each as it is.
  *
  * @module
  */
