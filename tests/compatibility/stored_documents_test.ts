@@ -16,7 +16,7 @@ import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
-import { ProcessRecordFile } from "../../updater/services/process_record.ts";
+import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
 import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
 import { PATHS } from "../simulation/system_upgrade/simulated_machine.ts";

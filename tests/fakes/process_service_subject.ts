@@ -9,14 +9,13 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { createLogger } from "../../lib/log.ts";
-import type { AgentUser } from "../../updater/process/agent_command.ts";
-import { sendSignal } from "../../updater/process/process_group.ts";
-import { markedProcesses } from "../../updater/process/process_table.ts";
+import type { AgentUser } from "../../updater/services/agent_command.ts";
+import { markedProcesses, sendSignal } from "../../updater/services/processes.ts";
 import {
   openProcessService,
   type ProcessService,
   type ProcessServiceBounds,
-} from "../../updater/services/process_service.ts";
+} from "../../updater/services/supervisor/process_service.ts";
 import type { ServiceSubject } from "../conformance/service_manager.ts";
 import type { ServiceProgram } from "./service_program.ts";
 

@@ -5,7 +5,7 @@
  *
  * @module
  */
-import type { AgentCommand } from "../../updater/process/agent_command.ts";
+import type { AgentCommand } from "../../updater/services/agent_command.ts";
 import { waitUntil } from "../nats/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "./device.ts";
 import { imagePath, type LabSystem } from "./lab_image.ts";

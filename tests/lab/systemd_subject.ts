@@ -4,12 +4,11 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { createLogger } from "../../lib/log.ts";
 import { systemClock } from "../../lib/deadline.ts";
-import { runBounded } from "../../updater/process/run_bounded.ts";
-import { isPopulated } from "../../updater/services/systemd/control_group.ts";
-import { systemdService } from "../../updater/services/systemd/systemd_service.ts";
+import { createLogger } from "../../lib/log.ts";
+import { runBounded } from "../../updater/services/run_bounded.ts";
 import { systemTool } from "../../updater/services/systemd/system_tool.ts";
+import { isPopulated, systemdService } from "../../updater/services/systemd/systemd_service.ts";
 import type { ServiceSubject, SubjectBounds } from "../conformance/service_manager.ts";
 import { programEnvironment, programScript } from "../fakes/process_service_subject.ts";
 import { LabDevice } from "./lab_device.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { RunOutcome } from "../process/run_bounded.ts";
+import type { RunOutcome } from "../services/run_bounded.ts";
 
 /** Bounds of one run. */
 export interface CandidateRunBounds {

@@ -13,9 +13,8 @@ import {
 } from "../../contracts/limits.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
-import { agentCommand, type AgentSurroundings, newInvocationId } from "../process/agent_command.ts";
-import { executableProblem } from "../process/executable_format.ts";
-import { runBounded, type RunOutcome } from "../process/run_bounded.ts";
+import { agentCommand, type AgentSurroundings, executableProblem, newInvocationId } from "../services/agent_command.ts";
+import { runBounded, type RunOutcome } from "../services/run_bounded.ts";
 import type { CandidateRunner } from "./candidate_runner.ts";
 import { judgeProbe } from "./judge_probe.ts";
 import type { ProbeOutcome, Prober } from "./ports.ts";

@@ -13,7 +13,7 @@ import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { isActive, isRepeated, publicPhase } from "../agent_upgrade/record.ts";
 import { JournalStore } from "../agent_upgrade/journal_store.ts";
-import { currentBootId } from "../process/process_table.ts";
+import { currentBootId } from "../services/processes.ts";
 import { isUpgrading } from "../system_upgrade/ledger.ts";
 import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 import { askState } from "./ask.ts";

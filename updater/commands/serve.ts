@@ -17,25 +17,24 @@ import { EXIT_CODES } from "../../lib/program.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
 import { groupId, userIds } from "../accounts.ts";
-import { AdmissionLock } from "../machine/admission_lock.ts";
-import type { UpdaterConfig } from "../config.ts";
-import { isActive, type UpdaterRecord } from "../agent_upgrade/record.ts";
 import { Interpreter } from "../agent_upgrade/interpreter.ts";
 import { JournalStore } from "../agent_upgrade/journal_store.ts";
+import type { ManagedService } from "../agent_upgrade/ports.ts";
+import { isActive, type UpdaterRecord } from "../agent_upgrade/record.ts";
 import { selfTestProber } from "../agent_upgrade/self_test_prober.ts";
-import type { AgentUser } from "../process/agent_command.ts";
-import { currentBootId } from "../process/process_table.ts";
+import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
+import type { UpdaterConfig } from "../config.ts";
+import { AdmissionLock } from "../machine/admission_lock.ts";
 import { RepairService } from "../repair/repair_service.ts";
 import { serveRepairSocket } from "../repair/repair_socket.ts";
-import type { ManagedService } from "../agent_upgrade/ports.ts";
-import { openProcessService } from "../services/process_service.ts";
-import { serveUpdaterSocket } from "../socket/server.ts";
-import { aptContext, type OpenedSystemUpgrades, openSystemUpgrades } from "../system_upgrade/open_system_upgrades.ts";
-import { endTransientUnit } from "../services/systemd/end_transient_unit.ts";
-import { systemTool } from "../services/systemd/system_tool.ts";
+import type { AgentUser } from "../services/agent_command.ts";
+import { currentBootId } from "../services/processes.ts";
+import { openProcessService } from "../services/supervisor/process_service.ts";
+import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts";
 import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
-import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
+import { serveUpdaterSocket } from "../socket/server.ts";
+import { aptContext, type OpenedSystemUpgrades, openSystemUpgrades } from "../system_upgrade/open_system_upgrades.ts";
 
 /** What the service is started with. */
 export interface ServeCommand {

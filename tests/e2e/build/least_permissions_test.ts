@@ -166,7 +166,7 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
 
 Deno.test("the updater needs every permission: the runtime opens /proc to no program that lacks one", async () => {
   assertEquals(PROGRAMS["fleet-updater"].permissions, ["--allow-all"]);
-  const module = new URL("../../../updater/process/process_table.ts", import.meta.url);
+  const module = new URL("../../../updater/services/processes.ts", import.meta.url);
   const code = `import { processInfo } from "${module}"; if (processInfo(Deno.pid) === null) Deno.exit(1);`;
   const finds = async (kinds: readonly string[]) => {
     const path = await Deno.makeTempFile({ suffix: ".ts" });

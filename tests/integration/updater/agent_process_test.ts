@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { processInfo } from "../../../updater/process/process_table.ts";
-import { spawnAgent } from "../../../updater/services/agent_process.ts";
+import { processInfo } from "../../../updater/services/processes.ts";
+import { spawnAgent } from "../../../updater/services/supervisor/agent_process.ts";
 
 /** Enough that some are released between their end and their exit event; before it was caught, one in twenty was. */
 const PROCESSES = 300;

@@ -5,9 +5,8 @@ import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { OsFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { encodeNotification } from "../../../lib/systemd/notification.ts";
 import { openDatagram } from "../../../lib/systemd/notify_address.ts";
-import { sendSignal } from "../../../updater/process/process_group.ts";
-import { currentBootId, processInfo } from "../../../updater/process/process_table.ts";
-import type { ProcessService } from "../../../updater/services/process_service.ts";
+import { currentBootId, processInfo, sendSignal } from "../../../updater/services/processes.ts";
+import type { ProcessService } from "../../../updater/services/supervisor/process_service.ts";
 import {
   aliveLines,
   createProcessRoot,

@@ -1,8 +1,7 @@
 /** An updater that is killed: what the next one makes of the agent that lives on. */
 import { assert, assertEquals } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import { sendSignal } from "../../../updater/process/process_group.ts";
-import { currentBootId, processInfo } from "../../../updater/process/process_table.ts";
+import { currentBootId, processInfo, sendSignal } from "../../../updater/services/processes.ts";
 import {
   aliveLines,
   createProcessRoot,

@@ -5,8 +5,7 @@
  */
 import { constants } from "node:os";
 import type { StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
-import { isSetupExit } from "../../process/setup_exit.ts";
-import type { UnitProperties } from "./unit_properties.ts";
+import { isSetupExit, type UnitProperties } from "./unit_properties.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;
 type StartResult = Failed["result"];

@@ -5,8 +5,7 @@
  */
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
-import { lastLines } from "../../process/output_lines.ts";
-import { runBounded } from "../../process/run_bounded.ts";
+import { lastLines, runBounded } from "../run_bounded.ts";
 
 /** How a program ended. */
 export interface ToolRun {
@@ -91,4 +90,19 @@ export function systemctl(
 export async function isSystemStopping(tool: SystemTool, signal: AbortSignal): Promise<boolean> {
   const { stdout } = await systemctl(tool, ["is-system-running"], signal);
   return new TextDecoder().decode(stdout).trim() === "stopping";
+}
+
+/**
+ * Ends a transient unit, also one that a killed updater left behind, and has systemd forget it, which it would show as
+ * failed.
+ *
+ * @param tool Runs systemd's programs
+ * @param unit Its name
+ */
+export async function endTransientUnit(tool: SystemTool, unit: string): Promise<void> {
+  // It ends the unit also when the updater itself is ending.
+  const { signal } = new AbortController();
+  await systemctl(tool, ["kill", "--signal=SIGKILL", unit], signal);
+  await systemctl(tool, ["stop", unit], signal);
+  await systemctl(tool, ["reset-failed", unit], signal);
 }

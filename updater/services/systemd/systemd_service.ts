@@ -19,12 +19,11 @@ import {
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
 } from "../../../contracts/limits.ts";
+import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
-import { lastLines } from "../../process/output_lines.ts";
-import { hasProcesses } from "./control_group.ts";
+import { lastLines } from "../run_bounded.ts";
 import { type JobEnd, jobEndOf, startOutcomeOf, stopOutcomeOf } from "./job_outcome.ts";
 import { isSystemStopping, systemctl, type SystemTool, systemTool } from "./system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./unit_properties.ts";
@@ -229,4 +228,38 @@ class SystemdService implements ManagedService {
  */
 export function systemdService(options: SystemdServiceOptions): ManagedService {
   return new SystemdService(options);
+}
+
+/** Where the hierarchies are mounted: the unified one, and systemd's own beside the legacy ones. */
+const UNIFIED = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
+const LEGACY = "/sys/fs/cgroup/systemd";
+
+/**
+ * Reads `cgroup.events` of the unified hierarchy.
+ *
+ * @param text The file's text
+ */
+export function isPopulated(text: string): boolean {
+  return /^populated 1$/m.test(text);
+}
+
+async function read(path: string): Promise<string | null> {
+  try {
+    return await Deno.readTextFile(path);
+  } catch {
+    return null;
+  }
+}
+
+/**
+ * Whether a process is left in a control group or below it.
+ *
+ * @param controlGroup Its path below the root of the hierarchy
+ */
+export async function hasProcesses(controlGroup: string): Promise<boolean> {
+  for (const root of UNIFIED) {
+    const events = await read(`${root}${controlGroup}/cgroup.events`);
+    if (events !== null) return isPopulated(events);
+  }
+  return (await read(`${LEGACY}${controlGroup}/cgroup.procs`) ?? "").trim() !== "";
 }

@@ -1,4 +1,5 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { FleetError } from "../../../contracts/errors.ts";
 import {
   SERVICE_START_TIMEOUT_MS,
   SYSTEM_TOOL_OUTPUT_MAX_BYTES,
@@ -6,12 +7,11 @@ import {
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
 } from "../../../contracts/limits.ts";
-import { FleetError } from "../../../contracts/errors.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
-import type { RunOutcome } from "../../process/run_bounded.ts";
-import { systemdService, type SystemdServiceBounds } from "./systemd_service.ts";
+import type { RunOutcome } from "../run_bounded.ts";
 import { type SystemTool, systemTool, type ToolRun } from "./system_tool.ts";
+import { hasProcesses, isPopulated, systemdService, type SystemdServiceBounds } from "./systemd_service.ts";
 
 const ACTIVE = "ActiveState=active\nSubState=running\nResult=success\nInvocationID=aa\nMainPID=7\n";
 const FAILED = "ActiveState=activating\nSubState=auto-restart\nResult=exit-code\nExecMainPID=7\nExecMainCode=1\n" +
@@ -163,4 +163,13 @@ Deno.test("systemTool() bounds time and output, and makes one line of what is sa
   const run = await tool("systemctl", ["start", "x"], 5, signal);
   assertEquals([run.end, run.exitCode, run.message], ["exit", 1, "Job failed.; See the log."]);
   assertEquals(seen, [5, SYSTEM_TOOL_OUTPUT_MAX_BYTES]);
+});
+
+Deno.test("isPopulated() reads cgroup.events", () => {
+  assertEquals([isPopulated("populated 1\nfrozen 0\n"), isPopulated("populated 0\nfrozen 0\n")], [true, false]);
+  assertEquals(isPopulated(""), false);
+});
+
+Deno.test("hasProcesses() of a group that is gone is false", async () => {
+  assertEquals(await hasProcesses("/system.slice/no-such-unit.service"), false);
 });

@@ -8,16 +8,26 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { PROBE_OUTPUT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { CandidateRunner } from "../../agent_upgrade/candidate_runner.ts";
-import { currentBootId } from "../../process/process_table.ts";
-import { runBounded, type RunOutcome } from "../../process/run_bounded.ts";
-import { EXIT_EXEC, isSetupExit } from "../../process/setup_exit.ts";
-import { endTransientUnit } from "./end_transient_unit.ts";
+import { currentBootId } from "../processes.ts";
+import { runBounded, type RunOutcome } from "../run_bounded.ts";
 import { signalName } from "./job_outcome.ts";
-import { withKnownSettings } from "./known_settings.ts";
-import { sandboxSettings, type Setting } from "./sandbox_settings.ts";
-import { isSystemStopping, SYSTEM_TOOL_ENVIRONMENT, systemctl, type SystemTool, systemTool } from "./system_tool.ts";
+import { sandboxSettings, type Setting, withKnownSettings } from "./sandbox_settings.ts";
+import {
+  endTransientUnit,
+  isSystemStopping,
+  SYSTEM_TOOL_ENVIRONMENT,
+  systemctl,
+  type SystemTool,
+  systemTool,
+} from "./system_tool.ts";
 import { AGENT_UNIT } from "./systemd_service.ts";
-import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./unit_properties.ts";
+import {
+  decodeUnitProperties,
+  EXIT_EXEC,
+  isSetupExit,
+  UNIT_PROPERTIES,
+  type UnitProperties,
+} from "./unit_properties.ts";
 
 /** The transient unit. */
 export const PROBE_UNIT = "fleet-agent-probe.service";

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import type { RunOutcome } from "../../process/run_bounded.ts";
+import type { RunOutcome } from "../run_bounded.ts";
 import type { SystemTool, ToolRun } from "./system_tool.ts";
 import { transientRunner } from "./transient_runner.ts";
 

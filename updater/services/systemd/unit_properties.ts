@@ -99,3 +99,14 @@ export function decodeUnitProperties(output: string): UnitProperties | null {
     conditionMet: values.get("ConditionResult") !== "no",
   };
 }
+
+/** The program could not be executed: that is its own fault. */
+export const EXIT_EXEC = 203;
+
+const EXIT_SETUP_MIN = 200;
+const EXIT_SETUP_MAX = 245;
+
+/** Whether systemd could not make what a process runs in, which would fail any program. */
+export function isSetupExit(exitCode: number): boolean {
+  return exitCode >= EXIT_SETUP_MIN && exitCode <= EXIT_SETUP_MAX && exitCode !== EXIT_EXEC;
+}

@@ -16,7 +16,7 @@ import {
 } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
-import { outputLines } from "../../process/output_lines.ts";
+import { outputLines } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";
 import { systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";

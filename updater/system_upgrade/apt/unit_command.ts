@@ -4,19 +4,22 @@
  *
  * @module
  */
+import { errorText } from "../../../contracts/errors.ts";
 import {
   APT_OUTPUT_MAX_BYTES,
   SYSTEM_TOOL_TIMEOUT_MS,
   UNIT_STARTS_MAX,
   UPGRADE_UNIT_POLL_MS,
 } from "../../../contracts/limits.ts";
-import { errorText } from "../../../contracts/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
-import { outputLines } from "../../process/output_lines.ts";
-import { runBounded } from "../../process/run_bounded.ts";
-import { endTransientUnit } from "../../services/systemd/end_transient_unit.ts";
-import { SYSTEM_TOOL_ENVIRONMENT, systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
+import { outputLines, runBounded } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";
+import {
+  endTransientUnit,
+  SYSTEM_TOOL_ENVIRONMENT,
+  systemctl,
+  type SystemTool,
+} from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { APT_ENVIRONMENT, commandName, type CommandWords } from "./apt_commands.ts";
 import type { CommandEnd } from "./command_report.ts";

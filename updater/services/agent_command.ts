@@ -4,8 +4,8 @@
  *
  * @module
  */
-
-import { currentBootId } from "./process_table.ts";
+import type { Architecture } from "../../contracts/formats.ts";
+import { currentBootId } from "./processes.ts";
 
 /** The account that an agent binary runs under. */
 export interface AgentUser {
@@ -83,4 +83,46 @@ export function agentCommand(
 /** A new invocation id, in systemd's form. */
 export function newInvocationId(): string {
   return crypto.randomUUID().replaceAll("-", "");
+}
+
+const HEAD_BYTES = 20;
+/** `e_machine` of an ELF header. */
+const MACHINES: ReadonlyMap<number, string> = new Map([[62, "x86_64"], [183, "aarch64"], [3, "i386"], [40, "arm"]]);
+
+/**
+ * Looks at the first bytes of a program.
+ *
+ * @param head At least the first 20 bytes, or the whole file if it is shorter
+ * @param arch The architecture of this machine
+ * @returns what is wrong, or undefined
+ */
+export function formatProblem(head: Uint8Array, arch: Architecture): string | undefined {
+  if (head[0] === 0x23 && head[1] === 0x21) return undefined;
+  const isElf = head[0] === 0x7f && head[1] === 0x45 && head[2] === 0x4c && head[3] === 0x46;
+  if (!isElf || head.byteLength < HEAD_BYTES) return "is neither an ELF program nor a script";
+  const machine = (head[18] ?? 0) | (head[19] ?? 0) << 8;
+  if (head[5] !== 1 || MACHINES.get(machine) !== arch) {
+    return `is a program for ${MACHINES.get(machine) ?? `machine ${machine}`}, this is ${arch}`;
+  }
+  return undefined;
+}
+
+/**
+ * Whether this machine can run a file.
+ *
+ * @param path The file
+ * @param arch The architecture of this machine
+ * @returns what is wrong, or undefined
+ */
+export async function executableProblem(path: string, arch: Architecture): Promise<string | undefined> {
+  try {
+    using file = await Deno.open(path);
+    const info = await file.stat();
+    if (!info.isFile) return "is not a file";
+    if (info.mode !== null && (info.mode & 0o111) === 0) return "has no right to be executed";
+    const head = new Uint8Array(HEAD_BYTES);
+    return formatProblem(head.subarray(0, await file.read(head) ?? 0), arch);
+  } catch {
+    return "cannot be read";
+  }
 }

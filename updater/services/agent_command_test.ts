@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { formatProblem } from "./executable_format.ts";
+import { formatProblem } from "./agent_command.ts";
 
 function elf(machine: number, size = 20): Uint8Array {
   const head = new Uint8Array(20);

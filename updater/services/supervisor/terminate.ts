@@ -3,10 +3,9 @@
  *
  * @module
  */
-import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../contracts/limits.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import { sendSignal, signalGroup } from "../process/process_group.ts";
-import { groupMembers, markedProcesses, type ProcessInfo, processInfo } from "../process/process_table.ts";
+import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../../contracts/limits.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { groupMembers, markedProcesses, type ProcessInfo, processInfo, sendSignal, signalGroup } from "../processes.ts";
 
 /** How it went: there was nothing, all ended, some had to be killed, or some are left. */
 export type Termination = "none" | "ended" | "killed" | "left";

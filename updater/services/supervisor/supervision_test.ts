@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { startResult } from "./start_result.ts";
+import { startResult } from "./supervision.ts";
 
 Deno.test("startResult() uses systemd's words", () => {
   assertEquals(startResult({ exitCode: 0 }), { result: "protocol", exitCode: 0 });

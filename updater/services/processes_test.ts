@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { currentBootId, decodeStat, markedProcesses, processInfo } from "./process_table.ts";
+import { currentBootId, decodeStat, markedProcesses, processInfo, sendSignal, signalGroup } from "./processes.ts";
 
 const TAIL = "1 77 77 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 123456 2469888 200 18446744073709551615";
 
@@ -26,4 +26,18 @@ Deno.test("the process table knows this process, and no process without an id", 
   assertEquals(processInfo(0), null);
   assertEquals(markedProcesses("HARMONY_FLEET_NOBODY_HAS_THIS", "x"), []);
   assertEquals(currentBootId()?.length, 36);
+});
+
+Deno.test("no id means everybody", () => {
+  for (const id of [0, 1, -1, NaN, 1.5, Infinity]) {
+    assertEquals(sendSignal(id, "SIGCONT"), false);
+    assertEquals(signalGroup(id, "SIGCONT"), false);
+  }
+});
+
+Deno.test("a signal tells whether there was anybody", () => {
+  assertEquals(sendSignal(Deno.pid, "SIGCONT"), true);
+  // Above the largest pid that Linux gives.
+  assertEquals(sendSignal(2 ** 22 + 1, "SIGCONT"), false);
+  assertEquals(signalGroup(2 ** 22 + 1, "SIGCONT"), false);
 });

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
-import { lastLines } from "./output_lines.ts";
+import { lastLines } from "./run_bounded.ts";
 
 function of(text: string): string[] {
   return lastLines(new TextEncoder().encode(text));

@@ -11,7 +11,7 @@
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../../contracts/errors.ts";
 import {
   AGENT_OUTPUT_CHECK_MS,
   SERVICE_RESTART_DELAY_MS,
@@ -19,20 +19,18 @@ import {
   SERVICE_STOP_TIMEOUT_MS,
   UPDATER_START_BOUND_MS,
   UPDATER_STOP_BOUND_MS,
-} from "../../contracts/limits.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
-import type { Logger } from "../../lib/log.ts";
-import { loweredBound } from "../../lib/config/bounds.ts";
-import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../agent_upgrade/ports.ts";
-import { agentCommand, type AgentSurroundings, newInvocationId } from "../process/agent_command.ts";
-import { currentBootId } from "../process/process_table.ts";
-import { AgentOutput } from "./agent_output.ts";
-import { adoptAgent, spawnAgent } from "./agent_process.ts";
-import { AgentRun } from "./agent_run.ts";
+} from "../../../contracts/limits.ts";
+import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
+import { loweredBound } from "../../../lib/config/bounds.ts";
+import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
+import type { FileSystem } from "../../../lib/durable/file_system.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
+import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
+import { currentBootId } from "../processes.ts";
+import { AgentOutput, ProcessRecordFile } from "./agent_files.ts";
+import { adoptAgent, AgentRun, spawnAgent } from "./agent_process.ts";
 import { NotifyInbox } from "./notify_inbox.ts";
-import { ProcessRecordFile } from "./process_record.ts";
 import { Supervision } from "./supervision.ts";
 import { terminate, type Termination } from "./terminate.ts";
 

@@ -4,15 +4,13 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import type { Logger } from "../../lib/log.ts";
-import type { StartOutcome } from "../agent_upgrade/ports.ts";
-import { lastLines } from "../process/output_lines.ts";
-import { EXIT_EXEC } from "../process/setup_exit.ts";
-import { type ProcessExit, SpawnError } from "./agent_process.ts";
-import type { AgentRun } from "./agent_run.ts";
-import { startResult } from "./start_result.ts";
+import { errorText } from "../../../contracts/errors.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { StartOutcome } from "../../agent_upgrade/ports.ts";
+import { lastLines } from "../run_bounded.ts";
+import { EXIT_EXEC } from "../systemd/unit_properties.ts";
+import { type AgentRun, type ProcessExit, SpawnError } from "./agent_process.ts";
 import type { Termination } from "./terminate.ts";
 
 /** What a supervision works with. */
@@ -236,4 +234,20 @@ function spawnFailure(error: unknown): StartOutcome {
   // A machine without room for a process says nothing about the program.
   if (!(error instanceof SpawnError) || error.resources) return { kind: "no-verdict", why: "refused", message };
   return { kind: "failed", result: "exit-code", exitCode: EXIT_EXEC, lastLines: [message], durationMs: 0 };
+}
+
+type Failed = Extract<StartOutcome, { kind: "failed" }>;
+
+/** Signals that end a daemon cleanly in systemd's eyes: before READY they break the protocol as exit 0 does. */
+const CLEAN_SIGNALS: ReadonlySet<string> = new Set(["SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE"]);
+
+/**
+ * The result of a process that ended before READY.
+ *
+ * @param exit How it ended
+ */
+export function startResult({ exitCode, signal }: ProcessExit): Pick<Failed, "result" | "exitCode" | "signal"> {
+  if (signal !== undefined) return { result: CLEAN_SIGNALS.has(signal) ? "protocol" : "signal", signal };
+  if (exitCode === undefined || exitCode === 0) return { result: "protocol", exitCode: 0 };
+  return { result: "exit-code", exitCode };
 }

@@ -1,6 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import type { AgentProcess } from "./agent_process.ts";
-import { AgentRun } from "./agent_run.ts";
+import { type AgentProcess, AgentRun } from "./agent_process.ts";
 
 const PROCESS: AgentProcess = { pid: 42, startTicks: 7, exited: new Promise(() => {}), release: () => {} };
 
