@@ -1,6 +1,5 @@
 /**
- * Every reason that a program writes is explained in `docs/wire.md`, and no other. Reasons are strings in the code of the
- * daemons; they are found there by the few forms in which one is written.
+ * Every reason that a program writes is explained in `docs/wire.md`, and no other.
  *
  * @module
  */
@@ -8,9 +7,9 @@ import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_REASONS } from "../../contracts/deployment_status.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
 import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
+import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { RUN_STEPS } from "../../fleet/tasks/task_run_status.ts";
-import { reasonOfCode } from "../../updater/agent_upgrade/effects.ts";
 import { UPDATER_FAILURES } from "../../updater/system_upgrade/failure_class.ts";
 
 const ROOT = new URL("../../", import.meta.url);
@@ -27,53 +26,12 @@ function documented(marker: string, column = 1): string[] {
   });
 }
 
-async function sourceOf(folder: string): Promise<string> {
-  let text = "";
-  for await (const { name, isDirectory, isFile } of Deno.readDir(new URL(`${folder}/`, ROOT))) {
-    // Reasons of a system upgrade are a closed list, which has a table of its own.
-    if (/system_|judge_answer/.test(name)) continue;
-    if (isDirectory) text += await sourceOf(`${folder}/${name}`);
-    else if (isFile && /(?<!_test)\.ts$/.test(name)) {
-      text += await Deno.readTextFile(new URL(`${folder}/${name}`, ROOT));
-    }
-  }
-  return text;
-}
-
 function all(text: string, pattern: RegExp): string[] {
   return [...text.matchAll(pattern)].flatMap(([, found]) => found ?? []);
 }
 
-/** The forms in which a status gets its reason. */
-const FORMS = [
-  /\breason: "([A-Z]\w+)"/g,
-  /\b(?:finding|policy)\(\s*"([A-Z]\w+)"/g,
-  /\bfailed\(\s*run,\s*"\w+",\s*"([A-Z]\w+)"/g,
-  /\bnotStarted\(\s*"\w+",\s*"([A-Z]\w+)"/g,
-  /\binvalid\(\s*revision,\s*"([A-Z]\w+)"/g,
-  /\bfield === "attemptId" \? "([A-Z]\w+)" :/g,
-  /^ {2}E_[A-Z_]+: "([A-Z]\w+)",$/gm,
-  /\?\? "([A-Z]\w+)", failureClass, error/g,
-  /\bJOURNAL_CORRUPT = "([A-Z]\w+)"/g,
-];
-/** Of an intent that waits, which the heartbeat's table has. */
-const DEFERRED = ["UpdaterBusy", "UpdaterQuarantined", "UpdaterUnavailable"];
-
-Deno.test("docs/wire.md explains every reason of a status", async () => {
-  const updater = await sourceOf("updater");
-  const protocol = await Deno.readTextFile(new URL("contracts/updater_protocol.ts", ROOT));
-  const text = updater + await sourceOf("agent") + protocol;
-  const codes = [
-    ...all(await sourceOf("lib/fetch") + await sourceOf("lib/oci"), /"(E_FETCH_[A-Z_]+)"/g),
-    ...all(updater, /"(E_(?:DISK_SPACE|DIGEST_MISMATCH))"/g),
-    "E_BYTE_LIMIT",
-    "E_FS_ENOSPC",
-    "E_FS_EDQUOT",
-  ];
-  const written = new Set([...FORMS.flatMap((form) => all(text, form)), ...codes.map(reasonOfCode)]);
-  const elsewhere: readonly string[] = [...DEFERRED, ...DEPLOYMENT_REASONS];
-  const found = [...written].filter((reason) => !elsewhere.includes(reason));
-  assertEquals(documented("reasons").sort(), found.sort());
+Deno.test("docs/wire.md explains every reason of a status", () => {
+  assertEquals(documented("reasons").sort(), UPGRADE_REASONS.toSorted());
 });
 
 Deno.test("docs/wire.md explains every reason of a deployment", () => {
