@@ -42,7 +42,7 @@ export function systemAdvice({ device, systemUpgrades }: DeviceView): Advice[] {
     code: "SystemUpgradeFailed",
     problem: `Its last system upgrade failed (${reason})${error === undefined ? "" : `: ${error}`}`,
     steps: [
-      step ?? `docs/operations.md, "A failed system upgrade", says what ${reason} needs`,
+      step ?? `docs/operations/system-upgrades.md says what ${reason} needs`,
       `then another run, since none is tried again: fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`,
     ],
   }];

@@ -1,5 +1,5 @@
 /**
- * Every reason that a program writes is explained in `docs/wire.md`, and no other.
+ * Every reason that a program writes is explained in `docs/wire/`, and no other.
  *
  * @module
  */
@@ -11,9 +11,10 @@ import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { RUN_STEPS } from "../../fleet/tasks/task_run_status.ts";
 import { UPDATER_FAILURES } from "../../updater/system_upgrade/failure_class.ts";
+import { readWirePages } from "./wire_pages.ts";
 
 const ROOT = new URL("../../", import.meta.url);
-const page = await Deno.readTextFile(new URL("docs/wire.md", ROOT));
+const page = await readWirePages();
 
 /** Reasons in the first column, or another one, of the table behind a marker. */
 function documented(marker: string, column = 1): string[] {
@@ -30,19 +31,19 @@ function all(text: string, pattern: RegExp): string[] {
   return [...text.matchAll(pattern)].flatMap(([, found]) => found ?? []);
 }
 
-Deno.test("docs/wire.md explains every reason of a status", () => {
+Deno.test("docs/wire/ explains every reason of a status", () => {
   assertEquals(documented("reasons").sort(), UPGRADE_REASONS.toSorted());
 });
 
-Deno.test("docs/wire.md explains every reason of a deployment", () => {
+Deno.test("docs/wire/ explains every reason of a deployment", () => {
   assertEquals(documented("deployment reasons"), [...DEPLOYMENT_REASONS]);
 });
 
-Deno.test("docs/wire.md explains every reason of a device's release", () => {
+Deno.test("docs/wire/ explains every reason of a device's release", () => {
   assertEquals(documented("desired reasons"), [...DESIRED_REASONS]);
 });
 
-Deno.test("docs/wire.md lists every condition with its reasons", async () => {
+Deno.test("docs/wire/ lists every condition with its reasons", async () => {
   const texts = await Promise.all(
     [
       "fleet/accepted_condition",
@@ -64,7 +65,7 @@ Deno.test("docs/wire.md lists every condition with its reasons", async () => {
   assertEquals(reasonsOf(documented("conditions", 3)), reasonsOf(written));
 });
 
-Deno.test("docs/wire.md explains every reason of a system upgrade, each with its class", () => {
+Deno.test("docs/wire/ explains every reason of a system upgrade, each with its class", () => {
   assertEquals(documented("system reasons"), [...SYSTEM_UPGRADE_REASONS]);
   const start = page.indexOf("<!-- table: system reasons -->");
   const rows = (page.slice(start).split("\n\n")[0] ?? "").split("\n").slice(3);
@@ -79,18 +80,13 @@ Deno.test("docs/wire.md explains every reason of a system upgrade, each with its
   }
 });
 
-Deno.test("docs/operations.md says what to do about every reason of a run and of a system upgrade", async () => {
-  const operations = await Deno.readTextFile(new URL("docs/operations.md", ROOT));
-  const section = (title: string) => {
-    const start = operations.indexOf(`\n## ${title}\n`);
-    assert(start >= 0, title);
-    return operations.slice(start, operations.indexOf("\n## ", start + 1));
-  };
+Deno.test("docs/operations/ says what to do about every reason of a run and of a system upgrade", async () => {
+  const read = (name: string) => Deno.readTextFile(new URL(`docs/operations/${name}`, ROOT));
   const named = (text: string) => new Set(all(text, /`([A-Z][A-Za-z]+)`/g));
-  const runs = named(section("A run that failed"));
+  const runs = named(await read("tasks.md"));
   const well = new Set(["CanariesReleased", "AllReleased", "AllSucceeded"]);
   assertEquals(TASK_RUN_REASONS.filter((reason) => !well.has(reason) && !runs.has(reason)), []);
-  const upgrades = named(section("A failed system upgrade"));
+  const upgrades = named(await read("system-upgrades.md"));
   // What went well, and what a person has asked for.
   const asked = new Set(["Upgraded", "Rebooted", "NothingToDo", "Withdrawn"]);
   assertEquals(SYSTEM_UPGRADE_REASONS.filter((reason) => !asked.has(reason) && !upgrades.has(reason)), []);

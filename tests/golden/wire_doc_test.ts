@@ -1,5 +1,5 @@
 /**
- * `docs/wire.md` is what people write clients from, so it must not drift from the decoders: every member, whether it is
+ * `docs/wire/` is what people write clients from, so it must not drift from the decoders: every member, whether it is
  * required, every code, and every sample that it shows is compared with the program.
  *
  * @module
@@ -36,6 +36,7 @@ import {
   updaterRefusal,
   updaterState,
 } from "../../contracts/updater_protocol.ts";
+import { readWirePages } from "./wire_pages.ts";
 
 const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   agentReleaseSpec,
@@ -76,12 +77,12 @@ const WITHOUT_STRUCTURE = ["updaterRequest", "updaterResponse"];
 /** Members whose own members have a table of their own. */
 const ELSEWHERE = new Set(["transaction.status", "systemUpgrade", "spec", "conditions", "podmanV0"]);
 
-const page = await Deno.readTextFile(new URL("../../docs/wire.md", import.meta.url));
+const page = await readWirePages();
 
 /** Rows of the table that follows a marker, as cells. */
 function tableAfter(marker: string): string[][] {
   const start = page.indexOf(marker);
-  assert(start >= 0, `docs/wire.md lacks ${marker}`);
+  assert(start >= 0, `docs/wire/ lacks ${marker}`);
   const lines = page.slice(start + marker.length).split("\n").slice(1);
   const end = lines.findIndex((line) => !line.startsWith("|"));
   return lines.slice(2, end).map((line) => line.split(/(?<!\\)\|/).slice(1, -1).map((cell) => cell.trim()));
@@ -122,7 +123,7 @@ function decodedMembers(decoder: Decoder<unknown>, documented: Members, path = "
 }
 
 for (const [name, decoder] of Object.entries(DOCUMENTS)) {
-  Deno.test(`docs/wire.md has every member of ${name}, and whether it is required`, () => {
+  Deno.test(`docs/wire/ has every member of ${name}, and whether it is required`, () => {
     const documented = documentedMembers(name);
     const decoded = decodedMembers(decoder, documented);
     const sorted = (members: Members) =>
@@ -131,12 +132,12 @@ for (const [name, decoder] of Object.entries(DOCUMENTS)) {
   });
 }
 
-Deno.test("docs/wire.md has no table of a document that is not compared", () => {
+Deno.test("docs/wire/ has no table of a document that is not compared", () => {
   const marked = [...page.matchAll(/<!-- document: (\w+) -->/g)].flatMap(([, name]) => name ?? []);
   assertEquals(marked.sort(), [...Object.keys(DOCUMENTS), ...WITHOUT_STRUCTURE].sort());
 });
 
-Deno.test("docs/wire.md shows the golden samples as they are", async () => {
+Deno.test("docs/wire/ shows the golden samples as they are", async () => {
   const shown = [...page.matchAll(/<!-- sample: (\w+\.json) -->\n```json\n([\s\S]*?)```/g)];
   assertEquals(shown.length, 4);
   for (const [, file = "", body] of shown) {
@@ -144,7 +145,7 @@ Deno.test("docs/wire.md shows the golden samples as they are", async () => {
   }
 });
 
-Deno.test("docs/wire.md explains every code, phase and step, in the program's order", () => {
+Deno.test("docs/wire/ explains every code, phase and step, in the program's order", () => {
   const firstColumn = (header: string) => tableAfter(header).flatMap(([cell]) => codesIn(cell));
   assertEquals(firstColumn("<!-- table: codes -->"), [...UPDATER_ERROR_CODES]);
   assertEquals(firstColumn("<!-- table: phases -->"), [...UPGRADE_PHASES]);
@@ -159,7 +160,7 @@ Deno.test("docs/wire.md explains every code, phase and step, in the program's or
   assertEquals(codesIn(durable?.[3]), [...DURABLE_PHASES]);
 });
 
-Deno.test("docs/wire.md has every bucket with its bound", () => {
+Deno.test("docs/wire/ has every bucket with its bound", () => {
   const rows = tableAfter("<!-- table: buckets -->");
   const documented = new Map(rows.map(([bucket, , , , storage, bytes]) => [codesIn(bucket)[0], [storage, bytes]]));
   assertEquals([...documented.keys()].sort(), BUCKET_SPECS.map(({ name }) => name).sort());
@@ -181,7 +182,7 @@ function subjectPattern(documented: string): RegExp {
   return new RegExp(`^${pattern}$`);
 }
 
-Deno.test("docs/wire.md lists what a device may do in NATS, and nothing else", () => {
+Deno.test("docs/wire/ lists what a device may do in NATS, and nothing else", () => {
   const { publish, subscribe } = devicePermissions("device-1");
   const allowed = [...publish.allow, ...subscribe.allow];
   const documented = tableAfter("<!-- table: rights -->").flatMap(([, subjects]) => codesIn(subjects)).map(
@@ -192,8 +193,8 @@ Deno.test("docs/wire.md lists what a device may do in NATS, and nothing else", (
   assertEquals([undocumented, useless], [[], []]);
 });
 
-Deno.test("docs/wire.md links to files that exist", async () => {
+Deno.test("docs/wire/ links to files that exist", async () => {
   for (const [, target = ""] of page.matchAll(/\]\((\.\.?\/[^)#]+)\)/g)) {
-    await Deno.stat(new URL(target, new URL("../../docs/", import.meta.url)));
+    await Deno.stat(new URL(target, new URL("../../docs/wire/", import.meta.url)));
   }
 });

@@ -20,6 +20,6 @@ Deno.test("the runbooks have the commands that the lab types, in the steps from 
 });
 
 Deno.test("a section without steps is no runbook", async () => {
-  await assertRejects(() => runbookCommands("Stale"), Error, "no steps");
+  await assertRejects(() => runbookCommands("LinkUnusable"), Error, "no steps");
   await assertRejects(() => runbookCommands("No such section"), Error, "no steps");
 });

@@ -57,7 +57,7 @@ export interface OpenedSystemUpgrades {
   stop(): Promise<void>;
 }
 
-const RUNBOOK = "run `fleet-updater repair` as root; see docs/operations.md, LedgerCorrupt";
+const RUNBOOK = "run `fleet-updater repair` as root; see docs/operations/repair.md, LedgerCorrupt";
 
 function without(upgrades: SystemUpgrades): OpenedSystemUpgrades {
   const nothing = () => Promise.resolve();

@@ -1,4 +1,4 @@
-/** Clients written from `docs/wire.md` alone speak with the real socket: the page's own Python and shell lines. */
+/** Clients written from `docs/wire/` alone speak with the real socket: the page's own Python and shell lines. */
 import { assert, assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../../contracts/digest.ts";
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
@@ -7,14 +7,15 @@ import { refuse } from "../../../updater/agent_upgrade/admission.ts";
 import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { newerAttempt, statusComplete } from "../../golden/upgrade_documents.ts";
 import { WIRE_SAMPLES } from "../../golden/wire_samples.ts";
+import { readWirePages } from "../../golden/wire_pages.ts";
 
-const page = await Deno.readTextFile(new URL("../../../docs/wire.md", import.meta.url));
+const page = await readWirePages();
 
 /** The page's code blocks of a language that hold a text. */
 function block(language: string, text: string): string {
   const blocks = [...page.matchAll(/```(\w+)\n([\s\S]*?)```/g)];
   const found = blocks.find(([, name, body]) => name === language && body?.includes(text))?.[2];
-  assert(found !== undefined, `docs/wire.md has no ${language} with ${text}`);
+  assert(found !== undefined, `docs/wire/ has no ${language} with ${text}`);
   return found;
 }
 
@@ -82,7 +83,7 @@ async function withUpdater(
   }
 }
 
-Deno.test({ name: "the Python client of docs/wire.md asks, upgrades and is refused", ignore: !python }, async () => {
+Deno.test({ name: "the Python client of docs/wire/ asks, upgrades and is refused", ignore: !python }, async () => {
   await withUpdater(async ({ directory, path, digests }) => {
     await Deno.writeTextFile(`${directory}/client.py`, block("python", "def ask("));
     const client = (...args: string[]) => run("python3", ["client.py", path, ...args], directory);
@@ -113,7 +114,7 @@ Deno.test({ name: "the Python client of docs/wire.md asks, upgrades and is refus
   });
 });
 
-Deno.test({ name: "the Python digest of docs/wire.md is the canonical one", ignore: !python }, async () => {
+Deno.test({ name: "the Python digest of docs/wire/ is the canonical one", ignore: !python }, async () => {
   const script = `${block("python", "def digest(")}
 import sys
 for document in json.loads(sys.argv[1]): print(digest(document))`;
@@ -125,7 +126,7 @@ for document in json.loads(sys.argv[1]): print(digest(document))`;
   assertEquals(stdout.trim().split("\n"), WIRE_SAMPLES.map(({ document }) => canonicalDigest(document)));
 });
 
-Deno.test({ name: "the socat lines of docs/wire.md ask and upgrade", ignore: !socat }, async () => {
+Deno.test({ name: "the socat lines of docs/wire/ ask and upgrade", ignore: !socat }, async () => {
   await withUpdater(async ({ directory, path, digests }) => {
     const lines = block("sh", "socat").replaceAll("/run/harmony-fleet/updater.sock", path);
     const { code, stdout } = await run("sh", ["-eu", "-c", lines], directory);

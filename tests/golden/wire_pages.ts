@@ -1,0 +1,13 @@
+/**
+ * The wire reference, for tests that compare it with the code.
+ *
+ * @module
+ */
+const FOLDER = new URL("../../docs/wire/", import.meta.url);
+
+/** Joins all pages of `docs/wire/`, so that a test finds a table whichever page it is on. */
+export async function readWirePages(): Promise<string> {
+  const names = (await Array.fromAsync(Deno.readDir(FOLDER), ({ name }) => name)).sort();
+  const pages = await Promise.all(names.map((name) => Deno.readTextFile(new URL(name, FOLDER))));
+  return pages.join("\n");
+}
