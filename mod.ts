@@ -86,18 +86,20 @@ export * from "./contracts/updater_protocol.ts";
 export { workloadProblems } from "./contracts/workload_rules.ts";
 
 export * from "./lib/deadline.ts";
-export * from "./lib/digest/sha256_stream.ts";
 export * from "./lib/durable/file_system.ts";
-export * from "./lib/durable/file_system_error.ts";
-export * from "./lib/durable/make_directory.ts";
+export { makeDirectoryDurably } from "./lib/durable/fsync.ts";
+export * from "./lib/durable/journal_codec.ts";
 export * from "./lib/durable/os_file_system.ts";
 export * from "./lib/durable/process_lock.ts";
-export { replaceFile, type ReplaceFileOptions, replaceFileWith } from "./lib/durable/replace_file.ts";
-export * from "./lib/durable/replace_link.ts";
-export type { TempSuffix } from "./lib/durable/temp_name.ts";
-export * from "./lib/journal/journal_codec.ts";
+export {
+  replaceFile,
+  type ReplaceFileOptions,
+  replaceFileWith,
+  selectLink,
+  type TempSuffix,
+} from "./lib/durable/replace_file.ts";
 export * from "./lib/log.ts";
-export * from "./lib/systemd/notification.ts";
+export * from "./lib/sha256_stream.ts";
+export { decodeNotification, encodeNotification, type Notification } from "./lib/systemd/notification.ts";
 export * from "./lib/systemd/notify.ts";
-export * from "./lib/systemd/notify_receiver.ts";
-export * from "./lib/unix/exchange.ts";
+export * from "./lib/unix_exchange.ts";

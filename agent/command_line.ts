@@ -5,7 +5,7 @@
  */
 import { parseArgs } from "node:util";
 import { managedPaths } from "../contracts/managed_paths.ts";
-import { usageError } from "../lib/command_line.ts";
+import { usageError } from "../lib/program.ts";
 
 /** What a command line asks for. */
 export type Invocation =

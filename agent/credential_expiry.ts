@@ -6,9 +6,9 @@
  */
 import { X509Certificate } from "node:crypto";
 import { CA_BUNDLE_MAX_BYTES, SECRET_FILE_MAX_BYTES } from "../contracts/limits.ts";
-import { readGuardedFile } from "../lib/config/read_guarded_file.ts";
+import { readGuardedFile } from "../lib/config/read_config.ts";
 import { writtenText } from "../lib/config/written_text.ts";
-import { certificatesIn } from "../lib/tls/trusted_authorities.ts";
+import { certificatesIn } from "../lib/http/trusted_authorities.ts";
 import type { AgentConfig } from "./config.ts";
 
 /** It begins at the beginning of a word only: from within, a long text without a dot would be read once for each letter. */

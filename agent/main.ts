@@ -4,19 +4,19 @@
  * @module
  */
 import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
+import { formatReadinessStatus } from "../contracts/readiness.ts";
 import type { BusOptions } from "../lib/bus/bus_options.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
 import { natsAuth } from "../lib/bus/nats_settings.ts";
-import { runCommandLine } from "../lib/command_line.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { acquireLock } from "../lib/durable/process_lock.ts";
 import { createLogger, type Logger } from "../lib/log.ts";
 import { printableJsonLine } from "../lib/printable.ts";
-import { EXIT_CODES } from "../lib/program.ts";
+import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { notifierFromEnvironment } from "../lib/systemd/notify.ts";
-import { exchange } from "../lib/unix/exchange.ts";
+import { exchange } from "../lib/unix_exchange.ts";
 import type { AgentPorts } from "./agent_ports.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import type { AgentConfig } from "./config.ts";
@@ -27,7 +27,6 @@ import type { ContainerEngine } from "./podman/port.ts";
 import { runAgent } from "./run_agent.ts";
 import { selfTestRun } from "./self_test_run.ts";
 import type { Connector } from "./startup/connect_nats.ts";
-import { formatReadinessStatus } from "../contracts/readiness.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { watchdogIntervalMs } from "./watchdog.ts";
 

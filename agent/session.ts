@@ -9,7 +9,7 @@ import type { DeferredIntent } from "../contracts/device.ts";
 import { errorText, FleetError } from "../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES, STATUS_MAX_BYTES, UNUSED_IMAGES_KEPT } from "../contracts/limits.ts";
 import type { Bus, BusStatus } from "../lib/bus/port.ts";
-import { digestFile } from "../lib/digest/sha256_stream.ts";
+import { digestFile } from "../lib/sha256_stream.ts";
 import type { AgentPorts } from "./agent_ports.ts";
 import { Blockers } from "./blockers.ts";
 import type { AgentConfig } from "./config.ts";

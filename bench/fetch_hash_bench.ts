@@ -4,8 +4,8 @@
  *
  * @module
  */
-import { Sha256Stream } from "../lib/digest/sha256_stream.ts";
-import { artifactFetcher } from "../lib/fetch/artifact_fetcher.ts";
+import { Sha256Stream } from "../lib/sha256_stream.ts";
+import { artifactFetcher } from "../lib/fetch/fetcher.ts";
 import { startArtifactSource } from "./artifact_source.ts";
 import { benchDirectory } from "./bench_directory.ts";
 import { type Absent, compare, type Way } from "./comparison.ts";

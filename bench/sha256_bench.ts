@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { digestFile } from "../lib/digest/sha256_stream.ts";
+import { digestFile } from "../lib/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { artifactFile } from "./artifact_file.ts";
 import { benchDirectory } from "./bench_directory.ts";

@@ -7,7 +7,7 @@
 import { dirname, join, relative } from "node:path";
 import { type Architecture, ARCHITECTURES } from "../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
-import { digestFile } from "../lib/digest/sha256_stream.ts";
+import { digestFile } from "../lib/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";

@@ -10,8 +10,7 @@
 import { bounded } from "../contracts/formats.ts";
 import { LOG_FIELD_MAX_CHARS, LOG_STATES_MAX } from "../contracts/limits.ts";
 import { type Clock, systemClock } from "./deadline.ts";
-import { humanLine, jsonLine } from "./log_format.ts";
-import { loggable, withoutUrlLogin } from "./log_value.ts";
+import { humanLine, jsonLine, loggable, withoutUrlLogin } from "./log_format.ts";
 
 /** Levels, from chatty to grave. */
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const;

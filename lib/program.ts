@@ -3,11 +3,11 @@
  *
  * @module
  */
-import { bounded } from "../contracts/formats.ts";
 import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
+import { bounded } from "../contracts/formats.ts";
 import { LOG_FIELD_MAX_CHARS } from "../contracts/limits.ts";
 import type { Logger } from "./log.ts";
-import { withoutUrlLogin } from "./log_value.ts";
+import { withoutUrlLogin } from "./log_format.ts";
 import { printable } from "./printable.ts";
 
 /** Exit codes of every program (sysexits.h where it has a word for it). */
@@ -144,4 +144,52 @@ export function runProgram(program: Program): void {
     () => endWith(program, new Error("it waits for nothing that could come")),
   );
   void work(program, stopSignal());
+}
+
+/**
+ * The error of a wrong command line.
+ *
+ * @param program Name of the program
+ * @param problem What is wrong: a text, or what the runtime's parser threw, of which the advice on other programs'
+ * habits is left out
+ */
+export function usageError(program: string, problem: unknown): FleetError {
+  const text = typeof problem === "string" ? problem : errorText(problem).replace(/\. .*$|\.$/, "");
+  return new FleetError(`${text}; see ${program} --help`, { code: "E_USAGE", failureClass: "policy" });
+}
+
+/** A program and its command line. */
+export interface CommandLineProgram<T> {
+  readonly name: string;
+  /** Words after the program's name. */
+  readonly args: readonly string[];
+  /** The service's log. */
+  readonly log: Logger;
+  /** Reads the command line. @throws {FleetError} `E_USAGE` */
+  readonly parse: (args: readonly string[]) => T;
+  /** Whether it asks for the service, which ends in its log; a command ends with one line for a person. */
+  readonly isService: (invocation: T) => boolean;
+  /** Does what is asked for, and returns the exit code. */
+  readonly main: (invocation: T, signal: AbortSignal) => Promise<number>;
+}
+
+/**
+ * Reads a command line, does what it asks for, and ends the process with the exit code. Returns at once, as
+ * {@link runProgram} does.
+ *
+ * @param program The program
+ */
+export function runCommandLine<T>(program: CommandLineProgram<T>): void {
+  const { name, args, log, parse, isService, main } = program;
+  let invocation: T;
+  try {
+    invocation = parse(args);
+  } catch (error) {
+    return runProgram({ name, main: () => Promise.reject(error) });
+  }
+  runProgram({
+    name,
+    ...(isService(invocation) ? { logger: log } : {}),
+    main: (signal) => main(invocation, signal),
+  });
 }

@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 import { BUILD_VERSION } from "../contracts/build_info.ts";
 import type { FleetError } from "../contracts/errors.ts";
-import { usageError } from "../lib/command_line.ts";
+import { usageError } from "../lib/program.ts";
 
 /** Where the configuration stands by default. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";

@@ -4,8 +4,7 @@
  * @module
  */
 import { natsSecretFiles } from "../lib/bus/nats_settings.ts";
-import { readConfig } from "../lib/config/read_config.ts";
-import { requireSecrets } from "../lib/config/require_secrets.ts";
+import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { type OperatorConfig, operatorConfig } from "./config.ts";
 
 /**

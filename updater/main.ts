@@ -6,13 +6,12 @@
  */
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { managedPaths } from "../contracts/managed_paths.ts";
-import { runCommandLine } from "../lib/command_line.ts";
 import { readConfig } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { createLogger } from "../lib/log.ts";
 import { printable } from "../lib/printable.ts";
-import { EXIT_CODES } from "../lib/program.ts";
+import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { type CommandLine, HELP_TEXT, parseCommandLine } from "./command_line.ts";
 import { idleCommand } from "./commands/idle.ts";
 import { renewLedgerCommand } from "./commands/renew_ledger.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 import { REGISTRY_AUTH_MAX_BYTES } from "../../contracts/limits.ts";
-import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_guarded_file.ts";
-import { loginOf } from "../../lib/oci/auth_file.ts";
+import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts";
+import { loginOf } from "../../lib/oci/registry_auth.ts";
 
 /**
  * The headers of a request to Podman that pulls an image; none where the file has no login for its registry.

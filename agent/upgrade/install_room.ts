@@ -7,7 +7,7 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
-import { digestFile } from "../../lib/digest/sha256_stream.ts";
+import { digestFile } from "../../lib/sha256_stream.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { installBytes } from "./decide_intent.ts";
 import { freeBytes } from "../vitals.ts";

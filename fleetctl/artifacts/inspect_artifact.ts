@@ -21,12 +21,10 @@ import {
   ociTargetName,
   parseOciReference,
 } from "../../contracts/oci_reference.ts";
-import { Sha256Stream } from "../../lib/digest/sha256_stream.ts";
-import type { Fetcher } from "../../lib/fetch/fetcher.ts";
-import { type FetchOptions, openFetchRun, repeated } from "../../lib/fetch/fetch_run.ts";
-import { httpsFetcher } from "../../lib/fetch/https_fetcher.ts";
-import { ociFetcher } from "../../lib/fetch/oci_fetcher.ts";
+import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
+import { type FetchOptions, openFetchRun, repeated } from "../../lib/http/fetch_run.ts";
 import { type RegistryDocument, RegistrySession } from "../../lib/oci/registry_session.ts";
+import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import type { Report } from "../progress.ts";
 import { byteSize } from "../render/byte_size.ts";
 import { artifactKind } from "./artifact_kind.ts";

@@ -15,11 +15,10 @@ import {
   PUSH_REQUEST_TIMEOUT_MS,
   PUSH_STARTS_MAX,
 } from "../../contracts/limits.ts";
-import { BusyError, fetchError, statusError } from "../../lib/fetch/fetch_error.ts";
-import { type FetchRun, pauseBeforeRepeat } from "../../lib/fetch/fetch_run.ts";
-import type { ServerRequest, WholeResponse } from "../../lib/fetch/open_response.ts";
-import { redirectTarget } from "../../lib/oci/redirect_target.ts";
-import type { RegistrySession } from "../../lib/oci/registry_session.ts";
+import { BusyError, fetchError, statusError } from "../../lib/http/fetch_error.ts";
+import { type FetchRun, pauseBeforeRepeat } from "../../lib/http/fetch_run.ts";
+import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
+import { redirectTarget, type RegistrySession } from "../../lib/oci/registry_session.ts";
 import type { PushDocument } from "./push_plan.ts";
 
 /** Told how many bytes of a blob are there. */

@@ -5,7 +5,7 @@
  */
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { digestFile } from "../../lib/digest/sha256_stream.ts";
+import { digestFile } from "../../lib/sha256_stream.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { artifactKind } from "./artifact_kind.ts";
 import type { PushFile } from "./push_plan.ts";

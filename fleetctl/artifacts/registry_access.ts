@@ -7,9 +7,8 @@
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";
-import type { RegistryLogin } from "../../lib/oci/registry_session.ts";
+import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import type { Environment } from "../connection/connection_settings.ts";
-import { loginOf } from "../../lib/oci/auth_file.ts";
 import type { RegistryFlags } from "./artifact_invocation.ts";
 
 /** How a registry is reached. */

@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import { lookup } from "node:dns/promises";
 import { errorText } from "../../contracts/errors.ts";
 import { NATS_INFO_MAX_BYTES } from "../../contracts/limits.ts";
-import { trustedAuthorities } from "../tls/trusted_authorities.ts";
+import { trustedAuthorities } from "../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep } from "./connect_error.ts";
 
 /** Where to. */

@@ -1,5 +1,9 @@
-import { assertEquals, assertThrows } from "@std/assert";
-import { writtenSecret, writtenText } from "./written_text.ts";
+import { assert, assertEquals, assertThrows } from "@std/assert";
+import { parseJson } from "../../contracts/codec.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { freshSeed, seededRandom } from "../../tests/fakes/seeded_random.ts";
+import { parseWrittenJson, writtenSecret, writtenText } from "./written_text.ts";
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 
@@ -23,4 +27,95 @@ Deno.test("writtenSecret() is the secret without mark and line ends, and nothing
   }
   assertEquals(writtenSecret(utf8("\n")), "");
   assertThrows(() => writtenSecret(new Uint8Array([0x70, 0xe4])), Error, "it is not text in UTF-8");
+});
+
+function problem(text: string): string {
+  const error = assertThrows(() => parseWrittenJson(text), FleetError);
+  assertEquals(error.code, "E_DECODE");
+  return error.message;
+}
+
+Deno.test("parseWrittenJson() names place and cause of what people write", () => {
+  const quotes = 'names and texts stand between double quotes (")';
+  const word = 'want a text between double quotes ("), a number, true, false or null';
+  const cases: readonly (readonly [text: string, problem: string])[] = [
+    ['{\n  "a": 1,\n}', "line 2, column 9: no comma stands before }"],
+    ['{"a": [1, 2,]}', "line 1, column 12: no comma stands before ]"],
+    ['{\r\n  // ours\r\n  "a": 1}', "line 2, column 3: comments are not possible in JSON"],
+    ['{"a": 1 /* ours */}', "line 1, column 9: comments are not possible in JSON"],
+    ['{"a": 1} # ours', "line 1, column 10: comments are not possible in JSON"],
+    ["{'a': 1}", `line 1, column 2: ${quotes}`],
+    ["{“a”: 1}", `line 1, column 2: ${quotes}`],
+    ["{a: 1}", 'line 1, column 2: want the name of a member between double quotes (")'],
+    ['{"a": yes}', `line 1, column 7: ${word}`],
+    ['{"a": 010}', `line 1, column 7: ${word}`],
+    ['{"a": }', "line 1, column 7: a value is missing here"],
+    ['{"a" 1}', "line 1, column 6: want a colon after the name of a member"],
+    ['{"a": 1\n "b": 2}', "line 2, column 2: want a comma or } before this"],
+    ['{"a": "C:\\secrets"}', "line 1, column 10: a backslash in a text is written \\\\"],
+    ['{"a": "x\ty"}', "line 1, column 9: a tab in a text is written \\t"],
+    ['{"a": "x\n}', "line 1, column 7: this quote is not closed in its line"],
+    ['{"é🙂": "\ufffd"}', "line 1, column 9: this is not text in UTF-8"],
+    ['{\u00a0"a": 1}', "line 1, column 2: an invisible character stands here"],
+    ['{"a": [1', "line 1, column 7: this bracket is not closed: want ]"],
+    ['{"a": 1}}', "line 1, column 9: more text follows the end of the document"],
+    ["", "line 1, column 1: the document ends too early"],
+    ['["\\ud800"]', "line 1, column 2: this text contains a lone surrogate"],
+  ];
+  for (const [text, expected] of cases) assertEquals(problem(text), expected, text);
+});
+
+Deno.test("parseWrittenJson() tells of a member that stands twice, and takes the last one as the standard does", () => {
+  const { repeated, value } = parseWrittenJson('{"a": 1, "b": {"a": 2},\n "a": 3, "__proto__": 4}');
+  assertEquals(repeated, [
+    'line 2, column 2: "a" stands here again, and what it has in line 1, column 2 does not count',
+  ]);
+  assertEquals(Object.entries(value as object), [["a", 3], ["b", { a: 2 }], ["__proto__", 4]]);
+  const many = `{${'"a":1,'.repeat(CONFIG_MAX_BYTES / 8)}"a":1}`;
+  assertEquals(parseWrittenJson(many).repeated.length, CONFIG_PROBLEMS_MAX);
+});
+
+Deno.test("parseWrittenJson() takes documents up to the depth of the others", () => {
+  const nested = (depth: number) => "[".repeat(depth) + "]".repeat(depth);
+  parseWrittenJson(nested(JSON_DEPTH_MAX));
+  assert(problem(nested(JSON_DEPTH_MAX + 1)).endsWith(`the document is nested deeper than ${JSON_DEPTH_MAX} levels`));
+});
+
+Deno.test("parseWrittenJson() reads and refuses what the reader of wire documents does", () => {
+  const seed = freshSeed();
+  const random = seededRandom(seed);
+  const parts = [
+    "{",
+    "}",
+    "[",
+    "]",
+    ",",
+    ":",
+    '"a"',
+    '"\\u00e9\\n"',
+    "1",
+    "-0.5e+3",
+    "true",
+    "null",
+    " ",
+    "\n",
+    "x",
+    "01",
+  ];
+  const outcome = (read: () => unknown) => {
+    try {
+      return JSON.stringify(read());
+    } catch {
+      return "refused";
+    }
+  };
+  let taken = 0;
+  for (let round = 0; round < 10_000; round++) {
+    const text = Array.from({ length: 1 + Math.floor(random() * 7) }, () => parts[Math.floor(random() * parts.length)])
+      .join("");
+    const expected = outcome(() => parseJson(new TextEncoder().encode(text), { maxBytes: 1_000 }));
+    assertEquals(outcome(() => parseWrittenJson(text).value), expected, `seed ${seed}: ${text}`);
+    if (expected !== "refused") taken++;
+  }
+  assert(taken > 50, `seed ${seed}: ${taken} taken`);
 });

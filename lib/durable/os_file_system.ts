@@ -7,10 +7,18 @@
  * @module
  */
 import { constants } from "node:fs";
-import fsPromises, { type FileHandle } from "node:fs/promises";
 import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
-import { errnoError, errnoOf, fileSystemError, tooLargeError } from "./file_system_error.ts";
-import type { EntryInfo, EntryKind, LinkedFileSystem, WritableFile } from "./file_system.ts";
+import {
+  type EntryInfo,
+  type EntryKind,
+  errnoError,
+  errnoOf,
+  fileSystemError,
+  type LinkedFileSystem,
+  tooLargeError,
+  type WritableFile,
+} from "./file_system.ts";
+import fsPromises, { type FileHandle } from "node:fs/promises";
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = constants;
 const PERMISSION_BITS = 0o7777;

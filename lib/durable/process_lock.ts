@@ -4,7 +4,7 @@
  * @module
  */
 import { LOCK_TRIES_MAX } from "../../contracts/limits.ts";
-import { errnoError, errnoOf, fileSystemError } from "./file_system_error.ts";
+import { errnoError, errnoOf, fileSystemError } from "./file_system.ts";
 
 /** A held lock. */
 export interface ProcessLock {

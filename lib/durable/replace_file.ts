@@ -10,9 +10,7 @@
 import { isFleetError } from "../../contracts/errors.ts";
 import { TEMP_NAME_TRIES_MAX } from "../../contracts/limits.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
-import { syncDirectory, syncFile } from "./fsync.ts";
-import { SyncBehindFile } from "./sync_behind_file.ts";
-import { splitPath, tempPath, type TempSuffix } from "./temp_name.ts";
+import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
 
 /** How a file is replaced. */
 export interface ReplaceFileOptions {
@@ -114,4 +112,107 @@ export function replaceFile(
   options: ReplaceFileOptions,
 ): Promise<void> {
   return replaceFileWith(fs, path, options, (file) => file.write(bytes));
+}
+
+/** The target of a link, or null when the path is free or has something that is no link, which is replaced. */
+async function currentTarget(fs: FileSystem, linkPath: string): Promise<string | null> {
+  try {
+    return await fs.readLink(linkPath);
+  } catch (error) {
+    if (isFleetError(error, "E_FS_EINVAL")) return null;
+    throw error;
+  }
+}
+
+/**
+ * Points a symbolic link at a target; idempotent.
+ *
+ * @param fs The file system
+ * @param linkPath The link; its directory must exist
+ * @param target What it shall point at; need not exist
+ * @param suffix Random part of the temporary name. Default 64 random bits
+ * @returns whether it pointed elsewhere before
+ * @throws {FleetError} `E_FSYNC`, fatal; `E_FS_*` with the old link intact
+ */
+export async function selectLink(
+  fs: FileSystem,
+  linkPath: string,
+  target: string,
+  suffix?: TempSuffix,
+): Promise<boolean> {
+  const { directory } = splitPath(linkPath);
+  const changed = await currentTarget(fs, linkPath) !== target;
+  if (changed) {
+    const temp = tempPath(linkPath, suffix);
+    await fs.symlink(target, temp);
+    try {
+      await fs.rename(temp, linkPath);
+    } catch (error) {
+      await discardTemp(fs, temp);
+      throw error;
+    }
+  }
+  // Also when it points there already: a crash before the last sync may have left the name in memory only.
+  await syncDirectory(fs, directory);
+  return changed;
+}
+
+/** Yields a fresh random part of a temporary name: 16 hexadecimal digits. */
+export type TempSuffix = () => string;
+
+const TEMP_NAME_REGEXP = /^\.(.+)\.[0-9a-f]{16}\.tmp$/;
+
+/** The default {@link TempSuffix}: 64 random bits. */
+export function randomSuffix(): string {
+  return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/**
+ * Splits a path into directory and name.
+ *
+ * @param path An absolute path that names an entry
+ */
+export function splitPath(path: string): { directory: string; name: string } {
+  const slash = path.lastIndexOf("/");
+  return { directory: slash <= 0 ? "/" : path.slice(0, slash), name: path.slice(slash + 1) };
+}
+
+/**
+ * Joins a directory and a name.
+ *
+ * @param directory The directory
+ * @param name The entry in it
+ */
+export function joinPath(directory: string, name: string): string {
+  return directory === "/" ? `/${name}` : `${directory}/${name}`;
+}
+
+/**
+ * A temporary path beside a target.
+ *
+ * @param path The target
+ * @param suffix Random part. Default 64 random bits
+ */
+export function tempPath(path: string, suffix: TempSuffix = randomSuffix): string {
+  const { directory, name } = splitPath(path);
+  return joinPath(directory, `.${name}.${suffix()}.tmp`);
+}
+
+/**
+ * Removes temporary files that a crash left. The caller must hold the lock of the directory's one writer: a living
+ * writer's temporary file looks the same.
+ *
+ * @param fs The file system
+ * @param directory Where to look; missing is empty
+ * @param name Name of the target whose leftovers go. Default those of every target
+ * @returns how many were removed
+ */
+export async function removeStaleTemps(fs: FileSystem, directory: string, name?: string): Promise<number> {
+  let removed = 0;
+  for (const entry of await fs.list(directory)) {
+    const target = TEMP_NAME_REGEXP.exec(entry)?.[1];
+    if (target === undefined || (name !== undefined && target !== name)) continue;
+    if (await fs.remove(joinPath(directory, entry))) removed++;
+  }
+  return removed;
 }

@@ -18,19 +18,10 @@ import {
   ociDocument,
 } from "../../contracts/oci_artifact.ts";
 import type { OciReference } from "../../contracts/oci_reference.ts";
-import { fetchError, statusError } from "../fetch/fetch_error.ts";
-import type { FetchRun } from "../fetch/fetch_run.ts";
-import { encodingOf } from "../fetch/response_rules.ts";
-import { openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../fetch/open_response.ts";
-import { type Challenge, parseChallenges } from "./challenge.ts";
-import { redirectTarget } from "./redirect_target.ts";
-import { tokenOf, tokenUrl } from "./token.ts";
-
-/** Who asks. */
-export interface RegistryLogin {
-  readonly user: string;
-  readonly password: string;
-}
+import { fetchError, statusError } from "../http/fetch_error.ts";
+import type { FetchRun } from "../http/fetch_run.ts";
+import { encodingOf, openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../http/request.ts";
+import { type Challenge, parseChallenges, type RegistryLogin, tokenOf, tokenUrl } from "./registry_auth.ts";
 
 /** How a session asks. */
 export interface RegistrySessionOptions {
@@ -232,4 +223,31 @@ export class RegistrySession {
 /** The rest of an answer that is not wanted, so that its connection is free again. */
 async function discard(response: Response): Promise<void> {
   await response.body?.cancel().catch(() => {});
+}
+
+/** What a response says. */
+export type RedirectTarget =
+  | { readonly kind: "none" }
+  | { readonly kind: "follow"; readonly url: string }
+  /** What is wrong, after "redirects its blob". */
+  | { readonly kind: "refused"; readonly problem: string };
+
+/** Those after which the same request goes elsewhere; 303 would be another one, 300 and 305 name no one place. */
+const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 307, 308]);
+
+/**
+ * Whether a response redirects, and whether that may be followed: https to https, without credentials.
+ *
+ * @param from URL that was asked
+ * @param status Status of the response
+ * @param location Its `Location`, or null
+ */
+export function redirectTarget(from: string, status: number, location: string | null): RedirectTarget {
+  if (!REDIRECTS.has(status)) return { kind: "none" };
+  if (location === null || !URL.canParse(location, from)) return { kind: "refused", problem: "to nowhere" };
+  const to = new URL(location, from);
+  if (to.protocol !== "https:") return { kind: "refused", problem: `to ${to.protocol.slice(0, -1)}, must be https` };
+  if (to.username !== "" || to.password !== "") return { kind: "refused", problem: "to a URL with credentials" };
+  to.hash = "";
+  return { kind: "follow", url: to.href };
 }

@@ -1,8 +1,7 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { isFleetError } from "../../contracts/errors.ts";
 import { NOTIFY_MESSAGE_MAX_BYTES, STATUS_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import { decodeNotification, encodeNotification, type Notification } from "./notification.ts";
-import { notifySocketPath } from "./notify_address.ts";
+import { decodeNotification, encodeNotification, type Notification, notifySocketPath } from "./notification.ts";
 
 const ENCODER = new TextEncoder();
 

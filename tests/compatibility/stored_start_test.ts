@@ -6,8 +6,8 @@ import { JOURNAL_MAX_BYTES, SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/lim
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { updaterResponse } from "../../contracts/updater_protocol.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
-import { encodeJournal } from "../../lib/journal/journal_codec.ts";
-import { exchange } from "../../lib/unix/exchange.ts";
+import { encodeJournal } from "../../lib/durable/journal_codec.ts";
+import { exchange } from "../../lib/unix_exchange.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
 import { buildAgent } from "../fleet/agent_builds.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
-import { readToEnd, writeAll } from "../../lib/unix/read_to_end.ts";
+import { readToEnd, writeAll } from "../../lib/byte_io.ts";
 import { ScriptedUpdater } from "./scripted_updater.ts";
 
 /** A scripted updater behind a real Unix socket. */

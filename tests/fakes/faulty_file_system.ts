@@ -6,8 +6,7 @@
  *
  * @module
  */
-import type { EntryInfo, LinkedFileSystem, WritableFile } from "../../lib/durable/file_system.ts";
-import { errnoError } from "../../lib/durable/file_system_error.ts";
+import { type EntryInfo, errnoError, type LinkedFileSystem, type WritableFile } from "../../lib/durable/file_system.ts";
 import { type FileOperation, type OperationName, SimulatedCrash } from "./file_operation.ts";
 
 /** An operation fails and changes nothing; so does every later one when `times` is `always`. */

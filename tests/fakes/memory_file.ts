@@ -3,8 +3,7 @@
  *
  * @module
  */
-import type { WritableFile } from "../../lib/durable/file_system.ts";
-import { errnoError } from "../../lib/durable/file_system_error.ts";
+import { errnoError, type WritableFile } from "../../lib/durable/file_system.ts";
 import type { OperationName } from "./file_operation.ts";
 import { BLOCK_BYTES, type FileNode, setDurable } from "./memory_disk.ts";
 

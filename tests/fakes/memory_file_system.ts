@@ -16,8 +16,13 @@
  * @module
  */
 import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
-import type { EntryInfo, LinkedFileSystem, WritableFile } from "../../lib/durable/file_system.ts";
-import { errnoError, tooLargeError } from "../../lib/durable/file_system_error.ts";
+import {
+  type EntryInfo,
+  errnoError,
+  type LinkedFileSystem,
+  tooLargeError,
+  type WritableFile,
+} from "../../lib/durable/file_system.ts";
 import { type CrashStateOptions, crashTrees } from "./crash_states.ts";
 import type { FileOperation, OperationName } from "./file_operation.ts";
 import {

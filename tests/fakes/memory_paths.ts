@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errnoError } from "../../lib/durable/file_system_error.ts";
+import { errnoError } from "../../lib/durable/file_system.ts";
 import type { DirectoryNode, DiskNode } from "./memory_disk.ts";
 
 /** Where a path leads. */

@@ -6,7 +6,7 @@
 import { FleetError } from "../../contracts/errors.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { updaterResponse, type UpdaterState } from "../../contracts/updater_protocol.ts";
-import { exchange } from "../../lib/unix/exchange.ts";
+import { exchange } from "../../lib/unix_exchange.ts";
 
 const STATUS_TIMEOUT_MS = 5_000;
 

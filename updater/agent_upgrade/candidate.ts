@@ -13,12 +13,10 @@ import {
   INSTALL_RESERVE_BYTES,
 } from "../../contracts/limits.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
-import { digestFile, Sha256Stream } from "../../lib/digest/sha256_stream.ts";
 import type { FileSystem, WritableFile } from "../../lib/durable/file_system.ts";
-import { syncDirectory } from "../../lib/durable/fsync.ts";
-import { makeDirectoryDurably } from "../../lib/durable/make_directory.ts";
-import { replaceFileWith } from "../../lib/durable/replace_file.ts";
-import { removeStaleTemps, splitPath } from "../../lib/durable/temp_name.ts";
+import { makeDirectoryDurably, syncDirectory } from "../../lib/durable/fsync.ts";
+import { removeStaleTemps, replaceFileWith, splitPath } from "../../lib/durable/replace_file.ts";
+import { digestFile, Sha256Stream } from "../../lib/sha256_stream.ts";
 import { isWorthKeeping, keepPartial, partialPath, removePartials } from "./partial_artifact.ts";
 import type { Fetcher, FetchRequest } from "./ports.ts";
 

@@ -10,7 +10,7 @@ import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS } from "../../contracts/li
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { selectLink } from "../../lib/durable/replace_link.ts";
+import { selectLink } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
 import { prepareCandidate } from "./candidate.ts";
 import type { Effect, EffectKind } from "./effect.ts";

@@ -9,7 +9,7 @@
  */
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { joinPath } from "../../lib/durable/temp_name.ts";
+import { joinPath } from "../../lib/durable/replace_file.ts";
 
 const PARTIAL_NAME_REGEXP = /^\.partial-[0-9a-f]{64}$/;
 

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES, TRANSITIONS_MAX } from "../../contracts/limits.ts";
-import { encodeJournal } from "../../lib/journal/journal_codec.ts";
+import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS, sampleAttempt } from "../../tests/fakes/upgrade_samples.ts";
 import { boundedPostMortem } from "./post_mortem.ts";
 import { leadsToTheSame, RECORD_SCHEMA, recordDecoder, type Transaction, type UpdaterRecord } from "./record.ts";

@@ -8,7 +8,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
-import { joinPath, splitPath } from "../../lib/durable/temp_name.ts";
+import { joinPath, splitPath } from "../../lib/durable/replace_file.ts";
 import { managedVersion } from "../repair/installed_binaries.ts";
 
 /** The managed path of the binary that is selected, or what is wrong with the link until root corrects it. */

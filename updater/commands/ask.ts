@@ -12,7 +12,7 @@ import {
   updaterResponse,
   type UpdaterState,
 } from "../../contracts/updater_protocol.ts";
-import { exchange } from "../../lib/unix/exchange.ts";
+import { exchange } from "../../lib/unix_exchange.ts";
 import { type RepairReport, type RepairRequest, repairResponse } from "../repair/repair_protocol.ts";
 
 async function ask<T>(

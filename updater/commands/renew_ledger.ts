@@ -10,7 +10,7 @@ import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { makeDirectoryDurably } from "../../lib/durable/make_directory.ts";
+import { makeDirectoryDurably } from "../../lib/durable/fsync.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { archiveFile } from "../repair/archive_file.ts";

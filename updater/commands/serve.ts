@@ -11,7 +11,7 @@ import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
-import { artifactFetcher } from "../../lib/fetch/artifact_fetcher.ts";
+import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";

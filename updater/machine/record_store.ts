@@ -9,13 +9,10 @@
  */
 import type { Decoder } from "../../contracts/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { errnoError } from "../../lib/durable/file_system_error.ts";
-import { syncDirectory, syncFile } from "../../lib/durable/fsync.ts";
-import { makeDirectoryDurably } from "../../lib/durable/make_directory.ts";
-import { renameDurably, replaceFile } from "../../lib/durable/replace_file.ts";
-import { removeStaleTemps, splitPath } from "../../lib/durable/temp_name.ts";
-import { decodeJournal, encodeJournal } from "../../lib/journal/journal_codec.ts";
+import { errnoError, type FileSystem } from "../../lib/durable/file_system.ts";
+import { makeDirectoryDurably, syncDirectory, syncFile } from "../../lib/durable/fsync.ts";
+import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
+import { removeStaleTemps, renameDurably, replaceFile, splitPath } from "../../lib/durable/replace_file.ts";
 
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;

@@ -5,7 +5,7 @@
  */
 import { isFleetError } from "../../contracts/errors.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
-import { type ByteReader, readToEnd } from "../../lib/unix/read_to_end.ts";
+import { type ByteReader, readToEnd } from "../../lib/byte_io.ts";
 
 /** How reading ended. */
 export type ReadOutcome =

@@ -5,7 +5,7 @@
  */
 import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
-import { writeAll } from "../../lib/unix/read_to_end.ts";
+import { writeAll } from "../../lib/byte_io.ts";
 
 async function drain(conn: Deno.Conn): Promise<void> {
   const dropped = new Uint8Array(16 * 1_024);

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
-import { decodeJournal, encodeJournal } from "../../../lib/journal/journal_codec.ts";
+import { decodeJournal, encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { JOURNAL_MAX_BYTES } from "../../../contracts/limits.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";

@@ -13,7 +13,7 @@ import { isFleetError } from "../../../contracts/errors.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import type { BusAdmin } from "../../../lib/bus/port.ts";
 import type { Notification } from "../../../lib/systemd/notification.ts";
-import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify_receiver.ts";
+import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify.ts";
 import { bytesOf, DEVICE_ID } from "../../fakes/agent_samples.ts";
 import { FakeUpdater } from "../../fakes/fake_updater.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";

@@ -2,9 +2,14 @@ import { assertEquals, assertInstanceOf, assertRejects, assertStringIncludes } f
 import { flag, integer, object, optional } from "../../../contracts/codec.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
 import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
-import { ConfigError, readConfig } from "../../../lib/config/read_config.ts";
-import { MODE_WORLD_ANY, MODE_WORLD_WRITABLE, readGuardedFile } from "../../../lib/config/read_guarded_file.ts";
-import { requireSecrets } from "../../../lib/config/require_secrets.ts";
+import {
+  ConfigError,
+  MODE_WORLD_ANY,
+  MODE_WORLD_WRITABLE,
+  readConfig,
+  readGuardedFile,
+  requireSecrets,
+} from "../../../lib/config/read_config.ts";
 
 const decoder = object({ port: integer(1, 9), verbose: optional(flag) });
 

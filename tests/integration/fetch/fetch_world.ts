@@ -6,9 +6,9 @@
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
-import { Sha256Stream } from "../../../lib/digest/sha256_stream.ts";
-import type { FetchBounds } from "../../../lib/fetch/fetch_run.ts";
-import { httpsFetcher } from "../../../lib/fetch/https_fetcher.ts";
+import { Sha256Stream } from "../../../lib/sha256_stream.ts";
+import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
+import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
 import { createTestAuthority, type TestAuthority } from "../../tls/test_authority.ts";
 

@@ -10,7 +10,7 @@ import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
 } from "../../../contracts/limits.ts";
-import { httpsFetcher } from "../../../lib/fetch/https_fetcher.ts";
+import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
 import { startArtifactHost } from "../../tls/artifact_host.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { httpsFetcher } from "../../../lib/fetch/https_fetcher.ts";
+import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { withSystemAuthorities } from "../../tls/system_authorities.ts";
 import { createTestAuthority } from "../../tls/test_authority.ts";
 import { BYTES, CALM, MAX_BYTES, withWorld } from "./fetch_world.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/as
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { DIGEST_CHUNK_BYTES } from "../../../contracts/limits.ts";
-import { digestFile } from "../../../lib/digest/sha256_stream.ts";
+import { digestFile } from "../../../lib/sha256_stream.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 

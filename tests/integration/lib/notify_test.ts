@@ -2,10 +2,18 @@ import { assert, assertEquals, assertFalse, assertRejects, assertStrictEquals, a
 import { isFleetError } from "../../../contracts/errors.ts";
 import { NOTIFY_MESSAGE_MAX_BYTES, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
-import { decodeNotification, type Notification } from "../../../lib/systemd/notification.ts";
-import { createNotifier, notifierFromEnvironment } from "../../../lib/systemd/notify.ts";
-import { openDatagram, type UnixDatagram } from "../../../lib/systemd/notify_address.ts";
-import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify_receiver.ts";
+import {
+  decodeNotification,
+  type Notification,
+  openDatagram,
+  type UnixDatagram,
+} from "../../../lib/systemd/notification.ts";
+import {
+  createNotifier,
+  listenNotifications,
+  notifierFromEnvironment,
+  type NotifyReceiver,
+} from "../../../lib/systemd/notify.ts";
 import { FakeClock, settle } from "../../fakes/fake_clock.ts";
 
 const WAIT_MS = 10_000;

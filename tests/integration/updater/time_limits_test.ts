@@ -14,8 +14,8 @@ import {
 } from "../../../contracts/limits.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { openFetchRun } from "../../../lib/fetch/fetch_run.ts";
-import { httpsFetcher } from "../../../lib/fetch/https_fetcher.ts";
+import { openFetchRun } from "../../../lib/http/fetch_run.ts";
+import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { createProcessRoot, openService, type ProcessRoot } from "../../fakes/process_service_subject.ts";

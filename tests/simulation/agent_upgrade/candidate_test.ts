@@ -3,7 +3,7 @@ import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { FETCH_STARTS_MAX, HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/limits.ts";
-import { errnoError } from "../../../lib/durable/file_system_error.ts";
+import { errnoError } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { prepareCandidate, type PreparedCandidate } from "../../../updater/agent_upgrade/candidate.ts";
 import { partialPath } from "../../../updater/agent_upgrade/partial_artifact.ts";

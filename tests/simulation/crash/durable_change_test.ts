@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertGreater } from "@std/assert";
-import { makeDirectoryDurably } from "../../../lib/durable/make_directory.ts";
+import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
 import { renameDurably } from "../../../lib/durable/replace_file.ts";
 import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
 import type { FileOperation } from "../../fakes/file_operation.ts";

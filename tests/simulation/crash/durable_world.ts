@@ -5,9 +5,7 @@
  */
 import { isFleetError } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
-import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { selectLink } from "../../../lib/durable/replace_link.ts";
-import { removeStaleTemps } from "../../../lib/durable/temp_name.ts";
+import { removeStaleTemps, replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 
 export const DIRECTORY = "/var/lib/x";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { errnoError } from "../../../lib/durable/file_system_error.ts";
+import { errnoError } from "../../../lib/durable/file_system.ts";
 import type { Gate } from "./gated_file_system.ts";
 import { countingGate } from "./killing_gate.ts";
 import { assertLegalEnd, phaseOn } from "./legal_end.ts";

@@ -1,6 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
-import { errnoError } from "../../../lib/durable/file_system_error.ts";
+import { errnoError, type LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { assertLegalEnd, phaseOn } from "./legal_end.ts";
 import { repair } from "./repair.ts";
 import { SCENARIOS } from "./scenarios.ts";

@@ -11,13 +11,12 @@ import { binaryPath, type ManagedPaths, managedPaths } from "../../../contracts/
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
-import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { selectLink } from "../../../lib/durable/replace_link.ts";
+import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { createLogger, type Logger } from "../../../lib/log.ts";
-import { isActive } from "../../../updater/agent_upgrade/record.ts";
 import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
 import type { Fetcher, Prober } from "../../../updater/agent_upgrade/ports.ts";
+import { isActive } from "../../../updater/agent_upgrade/record.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";

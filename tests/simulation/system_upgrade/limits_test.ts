@@ -16,7 +16,7 @@ import {
   TRANSITIONS_MAX,
 } from "../../../contracts/limits.ts";
 import type { PackageGroup } from "../../../contracts/system_upgrade.ts";
-import { encodeJournal } from "../../../lib/journal/journal_codec.ts";
+import { encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { executeStep } from "../../../updater/system_upgrade/execute_step.ts";
 import { type Ledger, ledgerDecoder, type LedgerEntry } from "../../../updater/system_upgrade/ledger.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { exchange } from "../../../lib/unix/exchange.ts";
+import { exchange } from "../../../lib/unix_exchange.ts";
 import { AdmissionLock } from "../../../updater/machine/admission_lock.ts";
 import { isActive } from "../../../updater/agent_upgrade/record.ts";
 import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { isTerminalSystemPhase } from "../../../contracts/system_upgrade.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { errnoError } from "../../../lib/durable/file_system_error.ts";
+import { errnoError } from "../../../lib/durable/file_system.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
 import { countingGate, killingGate, type KillPoint } from "../crash/killing_gate.ts";
 import type { Gate } from "../crash/gated_file_system.ts";

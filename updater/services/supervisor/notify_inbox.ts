@@ -7,9 +7,13 @@ import { errorText, FleetError } from "../../../contracts/errors.ts";
 import { NOTIFY_RETRY_MAX_MS, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import { encodeNotification, type Notification } from "../../../lib/systemd/notification.ts";
-import { notifySocketPath, openDatagram } from "../../../lib/systemd/notify_address.ts";
-import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify_receiver.ts";
+import {
+  encodeNotification,
+  type Notification,
+  notifySocketPath,
+  openDatagram,
+} from "../../../lib/systemd/notification.ts";
+import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify.ts";
 
 /** What an inbox is made of. */
 export interface NotifyInboxOptions {

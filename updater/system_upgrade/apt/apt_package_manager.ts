@@ -20,7 +20,7 @@ import { bounded } from "../../../contracts/formats.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
-import { makeDirectoryDurably } from "../../../lib/durable/make_directory.ts";
+import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { redirectTarget } from "./redirect_target.ts";
+import { redirectTarget } from "./registry_session.ts";
 
 const FROM = "https://registry.example/v2/a/blobs/sha256:00";
 

@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { decodeError } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { errnoError, fileSystemError, tooLargeError } from "../durable/file_system_error.ts";
-import { guardedFileFault } from "./read_guarded_file.ts";
+import { errnoError, fileSystemError, tooLargeError } from "../durable/file_system.ts";
+import { guardedFileFault } from "./read_config.ts";
 
 Deno.test("guardedFileFault() blames the site for a file that cannot be read, and the reader for one that it refuses", () => {
   const site = ["ENOENT", "EACCES", "EPERM", "EIO", "ENOTDIR", "EISDIR", "EROFS", "UNKNOWN"];

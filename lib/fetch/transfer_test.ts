@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { type AskedFor, type BodyPlan, planBody } from "./response_rules.ts";
+import { type AskedFor, type BodyPlan, planBody } from "./transfer.ts";
 
 const MAX_BYTES = 1_000;
 const REST = { offsetBytes: 10, isRange: true };

@@ -4,8 +4,8 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { FleetError } from "../../contracts/errors.ts";
-import type { FileSystem } from "../durable/file_system.ts";
+import { FleetError } from "../contracts/errors.ts";
+import type { FileSystem } from "./durable/file_system.ts";
 
 /**
  * SHA-256 of a stream of chunks, with a limit on their bytes.

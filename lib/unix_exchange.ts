@@ -4,10 +4,10 @@
  *
  * @module
  */
-import { parseJson } from "../../contracts/codec.ts";
-import { errorText, FleetError, type RetryClass } from "../../contracts/errors.ts";
-import { type Clock, withDeadline } from "../deadline.ts";
-import { type ByteReader, readToEnd, writeAll } from "./read_to_end.ts";
+import { parseJson } from "../contracts/codec.ts";
+import { errorText, FleetError, type RetryClass } from "../contracts/errors.ts";
+import { type Clock, withDeadline } from "./deadline.ts";
+import { type ByteReader, readToEnd, writeAll } from "./byte_io.ts";
 
 /** Bounds of an {@link exchange}. */
 export interface ExchangeOptions {

@@ -12,12 +12,11 @@ import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
-import { backoffMs, type Clock, systemClock } from "../deadline.ts";
 import { loweredBound } from "../config/bounds.ts";
-import { trustedAuthorities } from "../tls/trusted_authorities.ts";
-import { createClient } from "./connection.ts";
-import { BusyError, fetchError, type FetchPlace, isWorthRepeating } from "./fetch_error.ts";
-import { busyPauseMs } from "./retry_after.ts";
+import { backoffMs, type Clock, systemClock } from "../deadline.ts";
+import { BusyError, busyPauseMs, fetchError, type FetchPlace, isWorthRepeating } from "./fetch_error.ts";
+import { createClient } from "./proxy.ts";
+import { trustedAuthorities } from "./trusted_authorities.ts";
 
 /** Bounds of a fetch; each can be lowered below its limit only. */
 export interface FetchBounds {

@@ -1,8 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { WritableFile } from "./file_system.ts";
-import { syncFile } from "./fsync.ts";
-import { SyncBehindFile } from "./sync_behind_file.ts";
+import { SyncBehindFile, syncFile } from "./fsync.ts";
 
 const EVERY_BYTES = 100;
 

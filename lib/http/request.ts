@@ -5,10 +5,9 @@
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { withDeadline } from "../deadline.ts";
-import { tryConnection } from "./connection.ts";
+import { tryConnection } from "./proxy.ts";
 import { bodyError, fetchError, type FetchPlace, pageError, requestError } from "./fetch_error.ts";
 import type { FetchRun } from "./fetch_run.ts";
-import { isPage } from "./response_rules.ts";
 
 /** What is asked of a server. */
 export interface ServerRequest {
@@ -152,4 +151,24 @@ async function readWhole(place: FetchPlace, response: Response, maxBytes: number
     at += chunk.byteLength;
   }
   return whole;
+}
+
+/**
+ * Whether an answer is a web page by what it says: a login page on the way, or an error with the wrong status.
+ *
+ * @param headers Its headers
+ */
+export function isPage(headers: Headers): boolean {
+  return /^\s*(?:text\/html|application\/xhtml\+xml)\b/i.test(headers.get("content-type") ?? "");
+}
+
+/**
+ * The coding that a server names for a body, though none was asked for; undefined for none. It says nothing certain: some
+ * name one and send the bytes as they are.
+ *
+ * @param headers Its headers
+ */
+export function encodingOf(headers: Headers): string | undefined {
+  const encoding = headers.get("content-encoding")?.trim().toLowerCase() ?? "identity";
+  return encoding === "identity" ? undefined : encoding;
 }

@@ -1,0 +1,169 @@
+/**
+ * Reads what a registry asks for with status 401 (RFC 9110, 11.6.1; Distribution token authentication). Pure: the text
+ * comes from outside and may be anything.
+ *
+ * @module
+ */
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { OCI_CHALLENGE_MAX_CHARS, OCI_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
+import { parseWrittenJson, type WrittenJson } from "../config/written_text.ts";
+
+/** What a registry asks for. */
+export type Challenge =
+  | { readonly kind: "basic" }
+  /** Where a token is to be had, and for what. */
+  | { readonly kind: "bearer"; readonly realm: string; readonly service?: string; readonly scope?: string };
+
+const TOKEN_SOURCE = "[!#$%&'*+.^_`|~\\w-]+";
+/** A scheme with the first of its parameters, or the next parameter; separators stand before it. */
+const PART_REGEXP = new RegExp(
+  `[\\s,]*(?:(${TOKEN_SOURCE})[ \\t]+)?(${TOKEN_SOURCE})[ \\t]*=[ \\t]*(?:"((?:[^"\\\\]|\\\\.)*)"|(${TOKEN_SOURCE}))`,
+  "y",
+);
+const LONE_SCHEME_REGEXP = new RegExp(`[\\s,]*(${TOKEN_SOURCE})(?=[ \\t]*(?:,|$))`, "y");
+
+interface Scheme {
+  readonly name: string;
+  readonly parameters: Map<string, string>;
+}
+
+/** What can be read, up to the first thing that cannot. */
+function schemesOf(header: string): Scheme[] {
+  const schemes: Scheme[] = [];
+  for (let at = 0; at < header.length;) {
+    LONE_SCHEME_REGEXP.lastIndex = at;
+    const lone = LONE_SCHEME_REGEXP.exec(header);
+    if (lone !== null) {
+      schemes.push({ name: (lone[1] ?? "").toLowerCase(), parameters: new Map() });
+      at = LONE_SCHEME_REGEXP.lastIndex;
+      continue;
+    }
+    PART_REGEXP.lastIndex = at;
+    const part = PART_REGEXP.exec(header);
+    if (part === null) break;
+    const [, scheme, name = "", quoted, plain = ""] = part;
+    if (scheme !== undefined) schemes.push({ name: scheme.toLowerCase(), parameters: new Map() });
+    const parameters = schemes.at(-1)?.parameters;
+    // The first of two is what other readers take.
+    if (parameters?.has(name.toLowerCase()) === false) {
+      parameters.set(name.toLowerCase(), quoted === undefined ? plain : quoted.replaceAll(/\\(.)/g, "$1"));
+    }
+    at = PART_REGEXP.lastIndex;
+  }
+  return schemes;
+}
+
+/**
+ * The challenges of a `WWW-Authenticate` header that this library can answer, in its order.
+ *
+ * @param header The header, or null
+ */
+export function parseChallenges(header: string | null): Challenge[] {
+  if (header === null || header.length > OCI_CHALLENGE_MAX_CHARS) return [];
+  return schemesOf(header).flatMap(({ name, parameters }): Challenge[] => {
+    if (name === "basic") return [{ kind: "basic" }];
+    const realm = parameters.get("realm");
+    if (name !== "bearer" || realm === undefined) return [];
+    const service = parameters.get("service");
+    const scope = parameters.get("scope");
+    return [{
+      kind: "bearer",
+      realm,
+      ...(service === undefined ? {} : { service }),
+      ...(scope === undefined ? {} : { scope }),
+    }];
+  });
+}
+
+/** Who asks. */
+export interface RegistryLogin {
+  readonly user: string;
+  readonly password: string;
+}
+
+/** Scopes as registries write them; anything else would be a way to put parameters into the request. */
+const SCOPE_REGEXP = /^[\w./:,* -]{1,1024}$/;
+
+/**
+ * The URL that gives a token.
+ *
+ * @param challenge What the registry asks for
+ * @param scope The scope where it names none
+ * @returns the URL, or what is wrong with the challenge
+ */
+export function tokenUrl(
+  challenge: Extract<Challenge, { kind: "bearer" }>,
+  scope: string,
+): { readonly url: string } | { readonly problem: string } {
+  if (!URL.canParse(challenge.realm)) return { problem: "it names no URL for tokens" };
+  const url = new URL(challenge.realm);
+  // A token service in plain text would tell everybody on the way what to answer.
+  if (url.protocol !== "https:") return { problem: "its tokens do not come over https" };
+  if (url.username !== "" || url.password !== "") return { problem: "its URL for tokens has credentials" };
+  const wanted = challenge.scope ?? scope;
+  if (!SCOPE_REGEXP.test(wanted)) return { problem: "it names a scope that is none" };
+  url.hash = "";
+  if (challenge.service !== undefined) url.searchParams.set("service", challenge.service);
+  for (const one of wanted.split(" ").filter((part) => part !== "")) url.searchParams.append("scope", one);
+  return { url: url.href };
+}
+
+/**
+ * The token in a service's answer; undefined when there is none that can be sent.
+ *
+ * @param value The parsed JSON
+ */
+export function tokenOf(value: unknown): string | undefined {
+  if (typeof value !== "object" || value === null) return undefined;
+  const answer = value as Readonly<Record<string, unknown>>;
+  const token = answer.token ?? answer.access_token;
+  const isUsable = typeof token === "string" && token.length <= OCI_TOKEN_MAX_CHARS && /^[\u0021-\u007e]+$/.test(token);
+  return isUsable ? token : undefined;
+}
+
+function usage(file: string, problem: string): FleetError {
+  return new FleetError(`Cannot use ${file}: ${problem}`, { code: "E_USAGE" });
+}
+
+/** Docker Hub's registry is reached under one name, and its login is written under another. */
+const DOCKER_HUB_HOSTS: ReadonlySet<string> = new Set(["registry-1.docker.io", "index.docker.io", "docker.io"]);
+
+/** The names under which the login of a registry may stand, the most usual first. */
+function namesOf(host: string): string[] {
+  const hosts = DOCKER_HUB_HOSTS.has(host) ? [host, "index.docker.io", "docker.io"] : [host];
+  return hosts.flatMap((name) => [name, `https://${name}/v1/`, `https://${name}`, `https://${name}/v2/`]);
+}
+
+/**
+ * The login of a registry; undefined when the file has none for it.
+ *
+ * @param text Content of the file
+ * @param host The registry, with a port if the reference has one
+ * @param file Its name, for messages
+ * @throws {FleetError} `E_USAGE` when it cannot be used; its message holds no secret
+ */
+export function loginOf(text: string, host: string, file: string): RegistryLogin | undefined {
+  let document: WrittenJson;
+  try {
+    document = parseWrittenJson(text);
+  } catch (error) {
+    throw usage(file, errorText(error));
+  }
+  const [repeated] = document.repeated;
+  if (repeated !== undefined) throw usage(file, repeated);
+  const auths = (document.value as { auths?: unknown } | null)?.auths;
+  if (typeof auths !== "object" || auths === null) return undefined;
+  const name = namesOf(host).find((one) => Object.hasOwn(auths, one));
+  if (name === undefined) return undefined;
+  const { auth } = (auths as Record<string, { auth?: unknown } | null>)[name] ?? {};
+  if (typeof auth !== "string") throw usage(file, `its login for ${host} is kept by a helper program`);
+  let pair: string;
+  try {
+    pair = new TextDecoder().decode(Uint8Array.from(atob(auth), (character) => character.charCodeAt(0)));
+  } catch {
+    throw usage(file, `its login for ${host} is no base64`);
+  }
+  const colon = pair.indexOf(":");
+  if (colon < 1) throw usage(file, `its login for ${host} has no user`);
+  return { user: pair.slice(0, colon), password: pair.slice(colon + 1) };
+}
