@@ -8,7 +8,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { RECONCILE_SLICE_MS } from "../../contracts/limits.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { EventLoopSlice } from "./event_loop_slice.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 
 /** A source and what is done with it. */
 export interface WatchLoopOptions<E> {

@@ -13,7 +13,7 @@
  */
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 import { DelayQueue } from "./delay_queue.ts";
-import { EventLoopSlice } from "./event_loop_slice.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 
 /** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {

@@ -19,7 +19,7 @@ import {
 import { holdDocument } from "../devices/bus_documents.ts";
 import type { DeviceRecord } from "../devices/fleet_view.ts";
 import { Interner } from "../runtime/interner.ts";
-import { EventLoopSlice } from "../runtime/event_loop_slice.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { groupsUnknown, type TaskContext } from "./task_context.ts";
 
 /** What gathering works with. */

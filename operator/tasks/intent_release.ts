@@ -9,7 +9,7 @@ import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { Wave } from "../../fleet/tasks/task_decision.ts";
 import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import { EventLoopSlice } from "../runtime/event_loop_slice.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { firstOf } from "./bounded_steps.ts";
 import type { RunProgress } from "./run_progress.ts";
 import { isAuthorizedNow, seemsAuthorized, type TaskContext } from "./task_context.ts";

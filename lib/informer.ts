@@ -1,0 +1,165 @@
+/**
+ * Keeps a cache in step with a watched source, like client-go's Reflector: it lists, watches, retries, and reports only
+ * puts, deletions and "current". The cache belongs to the caller; between listings the informer holds nothing per key.
+ *
+ * `bucketSource` (`lib/bus/bucket_source.ts`) and `storeSource` (`fleet/stores/store_source.ts`) are its sources.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../contracts/errors.ts";
+import { Backoff, onAbort } from "./async.ts";
+import type { BackoffOptions, Clock } from "./deadline.ts";
+import { EventLoopSlice } from "./event_loop_slice.ts";
+import type { LogFields, Logger } from "./log.ts";
+
+/** The value of a key, or the marker of its deletion. */
+export interface Entry {
+  readonly key: string;
+  readonly deleted: boolean;
+}
+
+/** A watch yields every entry, `current`, then changes. After `restarted` it does the same again. */
+export type SourceEvent<E extends Entry> =
+  | { readonly kind: "entry"; readonly entry: E | { readonly key: string; readonly deleted: true } }
+  | { readonly kind: "restarted" }
+  | { readonly kind: "current" };
+
+/** Something that can be listed and watched. */
+export interface Source<E extends Entry> {
+  /** For the log. */
+  readonly name: string;
+  /** Watches until the signal aborts. Calls `onLoss` when it loses contact and will restart by itself. */
+  open(signal: AbortSignal, onLoss: () => void): AsyncIterable<SourceEvent<E>> | Promise<AsyncIterable<SourceEvent<E>>>;
+}
+
+/**
+ * `deleted`: the source reported the deletion. `vanished`: the key is merely missing from a new listing. A lost store
+ * looks the same, so never destroy anything because a key vanished.
+ */
+export type Deletion = "deleted" | "vanished";
+
+/** A `Set` of keys, or something more compact for a large cache. */
+export interface KeySet extends Iterable<string> {
+  delete(key: string): unknown;
+}
+
+/** The cache's side of an informer. A handler that throws fails the watch, which is then retried. */
+export interface Handlers<E extends Entry> {
+  /**
+   * Returns a copy of the cache's keys, including those it wrote through itself. It is called as each listing starts;
+   * the keys that the listing omits have vanished. Without it nothing is reported as vanished.
+   */
+  readonly cachedKeys?: () => KeySet;
+  /** Each listing repeats unchanged entries, possibly with lower revisions if the source was recreated. */
+  readonly onPut: (entry: E) => void;
+  /** The key may not be in the cache. */
+  readonly onDelete?: (key: string, how: Deletion) => void;
+  /** A listing is complete, and its vanished keys have been reported. */
+  readonly onCurrent?: () => void;
+}
+
+/** Usually shared by all informers of a program. */
+export interface InformerOptions {
+  readonly retry: BackoffOptions;
+  /** Yields to the event loop after this long, in ms; for large sources. Default never. */
+  readonly sliceMs?: number | undefined;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+/** Follows one source for one cache. */
+export class Informer<E extends Entry = Entry> {
+  readonly #source: Source<E>;
+  readonly #handlers: Handlers<E>;
+  readonly #options: InformerOptions;
+  readonly #backoff: Backoff;
+  readonly #synced = Promise.withResolvers<void>();
+  #watching: AbortController | undefined;
+  #hasSynced = false;
+  #isCurrent = false;
+
+  constructor(source: Source<E>, handlers: Handlers<E>, options: InformerOptions) {
+    this.#source = source;
+    this.#handlers = handlers;
+    this.#options = options;
+    this.#backoff = new Backoff(options.clock, options.retry);
+  }
+
+  /** Whether the first listing has completed. Stays true. */
+  get hasSynced(): boolean {
+    return this.#hasSynced;
+  }
+
+  /** Resolves when the first listing has completed, or when {@link run} ends without one. */
+  get synced(): Promise<void> {
+    return this.#synced.promise;
+  }
+
+  /** Whether the cache is up to date: false from a loss of the source until the next listing completes. */
+  get isCurrent(): boolean {
+    return this.#isCurrent;
+  }
+
+  /** Drops the watch and lists again after a pause, for a cache that had to skip entries. */
+  relist(): void {
+    this.#watching?.abort();
+  }
+
+  /** Runs until the signal aborts, reopening a watch that ends or fails. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const watching = this.#watching = new AbortController();
+      using _ = onAbort(signal, () => watching.abort());
+      try {
+        await this.#listAndWatch(watching.signal);
+        if (!watching.signal.aborted) this.#log("warn", "watch ended, restarting it");
+      } catch (error) {
+        const code = isFleetError(error) ? error.code : undefined;
+        if (!watching.signal.aborted) this.#log("warn", "cannot watch", { code, error: errorText(error) });
+      }
+      this.#isCurrent = false;
+      await this.#backoff.pause(signal);
+    }
+    this.#synced.resolve();
+  }
+
+  async #listAndWatch(signal: AbortSignal): Promise<void> {
+    const { cachedKeys, onCurrent, onDelete, onPut } = this.#handlers;
+    const slice = new EventLoopSlice(this.#options.sliceMs ?? Infinity);
+    const events = await this.#source.open(signal, () => this.#isCurrent = false);
+    let unlisted: KeySet | undefined;
+    let isFirst = true;
+    for await (const event of events) {
+      this.#backoff.reset();
+      // Not before the first event: opening can take as long as an outage, and the cache may grow meanwhile.
+      if (isFirst || event.kind === "restarted") {
+        isFirst = false;
+        this.#isCurrent = false;
+        unlisted = cachedKeys?.();
+      }
+      if (event.kind === "entry") {
+        const { entry } = event;
+        unlisted?.delete(entry.key);
+        if (entry.deleted) onDelete?.(entry.key, "vanished" in entry ? "vanished" : "deleted");
+        else onPut(entry);
+      } else if (event.kind === "current") {
+        for (const key of unlisted ?? []) onDelete?.(key, "vanished");
+        unlisted = undefined;
+        this.#isCurrent = this.#hasSynced = true;
+        this.#log("debug", "watching");
+        onCurrent?.();
+        this.#synced.resolve();
+      }
+      if (slice.isOver) await slice.renew();
+      if (signal.aborted) return;
+    }
+  }
+
+  #log(level: "debug" | "warn", message: string, fields: LogFields = {}): void {
+    const { name } = this.#source;
+    this.#options.log.state(`watch ${name}`, message, { watch: name, ...fields }, level);
+  }
+}
+
+/** An informer of any entry type, as seen by the code that starts it. */
+export type RunnableInformer = Pick<Informer, "run" | "synced">;
