@@ -29,21 +29,32 @@
  * @module
  */
 
-export * from "./contracts/agent_release.ts";
+export {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  agentReleaseSpec,
+  type AgentReleaseStatus,
+  agentReleaseStatus,
+  candidateIdentity,
+  type CandidateIdentityInput,
+  matchArtifact,
+  type ReleaseArtifact,
+  releaseArtifact,
+  releaseIdentity,
+  type ReleaseIdentityInput,
+  releaseSpecShape,
+} from "./contracts/agent_release.ts";
 export * from "./contracts/agent_upgrade.ts";
 export * from "./contracts/buckets.ts";
 export * from "./contracts/canonical_json.ts";
 export * from "./contracts/codec.ts";
 export * from "./contracts/decode_problems.ts";
-export * from "./contracts/deployment_status.ts";
-export * from "./contracts/desired_state.ts";
+export * from "./contracts/fleet_deployment.ts";
 export * from "./contracts/device.ts";
-export * from "./contracts/device_groups.ts";
-export * from "./contracts/device_permissions.ts";
+export * from "./contracts/subjects.ts";
 export * from "./contracts/device_resource.ts";
 export * from "./contracts/digest.ts";
 export * from "./contracts/errors.ts";
-export * from "./contracts/fleet_deployment.ts";
 export {
   absolutePath,
   type Architecture,
@@ -74,14 +85,9 @@ export * from "./contracts/oci_reference.ts";
 export * from "./contracts/placement.ts";
 export * from "./contracts/podman_workload.ts";
 export * from "./contracts/readiness.ts";
-export * from "./contracts/release_identity.ts";
 export * from "./contracts/resource.ts";
-export * from "./contracts/self_test_report.ts";
-export * from "./contracts/subjects.ts";
 export * from "./contracts/system_upgrade.ts";
-export * from "./contracts/task_plan.ts";
 export * from "./contracts/task_run.ts";
-export * from "./contracts/unknown_members.ts";
 export * from "./contracts/updater_protocol.ts";
 export { workloadProblems } from "./contracts/workload_rules.ts";
 

@@ -6,7 +6,7 @@
  */
 import { deviceKey } from "../contracts/buckets.ts";
 import { canonicalJson } from "../contracts/canonical_json.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../contracts/desired_state.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../contracts/fleet_deployment.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../contracts/device.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES } from "../contracts/limits.ts";
 import type { ReadinessStep } from "../contracts/readiness.ts";

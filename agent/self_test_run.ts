@@ -9,7 +9,7 @@ import { desiredStateFilter, deviceKey, generationKey } from "../contracts/bucke
 import { errorText, type FailureClass, isFleetError } from "../contracts/errors.ts";
 import { bounded } from "../contracts/formats.ts";
 import { SOCKET_STATUS_TIMEOUT_MS } from "../contracts/limits.ts";
-import type { SelfTestCheck, SelfTestReport } from "../contracts/self_test_report.ts";
+import type { SelfTestCheck, SelfTestReport } from "../contracts/agent_upgrade.ts";
 import type { Bus } from "../lib/bus/port.ts";
 import { snapshotMap } from "../lib/bus/snapshot_map.ts";
 import type { Clock } from "../lib/deadline.ts";

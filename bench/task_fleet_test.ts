@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../contracts/buckets.ts";
 import { CANARY_LABEL } from "../contracts/task_run.ts";
-import { canUpgradeSystem } from "../fleet/tasks/task_targets.ts";
+import { canUpgradeSystem } from "../fleet/tasks/targets.ts";
 import { taskFleet } from "./task_fleet.ts";
 
 Deno.test("taskFleet() has as many canaries and incapable devices as asked for, and none that is both", () => {

@@ -13,7 +13,7 @@ import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
 import type { FleetView } from "../operator/devices/fleet_view.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
-import { loadPlan } from "../fleet/tasks/load_plan.ts";
+import { loadPlan } from "../fleet/tasks/plan.ts";
 import { planRun } from "../operator/tasks/run_planner.ts";
 import { StoredTaskWrites } from "../operator/tasks/task_writes.ts";
 import { taskRun } from "../tests/fakes/task_samples.ts";

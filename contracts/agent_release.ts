@@ -5,8 +5,10 @@
  */
 import { artifactUrl } from "./agent_upgrade.ts";
 import { type Decoded, decodeError, type Decoder, flag, integer, list, object, optional, refined } from "./codec.ts";
+import { canonicalDigest } from "./digest.ts";
 import { architecture, binaryForm, detail, sha256Hex, version } from "./formats.ts";
 import { ARTIFACT_MAX_BYTES, RELEASE_ARTIFACTS_MAX, RELEASE_PRIORITY_MAX } from "./limits.ts";
+import { parseOciReference } from "./oci_reference.ts";
 import { allowedGroups, targetSelector } from "./placement.ts";
 import { conditions, type StoredResource } from "./resource.ts";
 
@@ -79,3 +81,117 @@ export type AgentReleaseStatus = Decoded<typeof agentReleaseStatus>;
 
 /** A stored release. */
 export type AgentRelease = StoredResource<"AgentRelease", AgentReleaseSpec, AgentReleaseStatus>;
+
+/** What an identity is taken over. */
+export interface ReleaseIdentityInput extends Pick<AgentReleaseSpec, "version" | "revision"> {
+  /** The artifact that matches the device. */
+  readonly artifact: ReleaseArtifact;
+}
+
+/**
+ * Identity of a release on a device: the canonical digest of its version, the artifact that matches the device, and
+ * its revision. An identity that failed is not tried again on that device; a change of the selector, the groups, the
+ * priority or another device's artifact leaves it as it is, `fleetctl release retry` (a higher revision) changes it
+ * (DESIGN 3; `Fleet agent upgrades`, Intent).
+ *
+ * @param input The parts
+ */
+export function releaseIdentity(input: ReleaseIdentityInput): string {
+  const { arch, form, url, sha256, maxBytes } = input.artifact;
+  // Named one by one, so that a member that a later version adds does not change the identities that devices remember.
+  return canonicalDigest({
+    version: input.version,
+    revision: input.revision,
+    artifact: { arch, form, url, sha256, maxBytes },
+  });
+}
+
+/** What a candidate's identity is taken over. */
+export interface CandidateIdentityInput extends Pick<AgentReleaseSpec, "version" | "revision"> {
+  /** SHA-256 of its bytes. */
+  readonly sha256: string;
+}
+
+/**
+ * Identity of a binary that a device has tried: the canonical digest of its version, its bytes and the release's revision.
+ * A binary that was fetched and then failed is not tried again on that device, wherever it is fetched from next time: a
+ * renewed signature in the URL changes {@link releaseIdentity} and leaves this one as it is.
+ *
+ * @param input The parts
+ */
+export function candidateIdentity({ version, revision, sha256 }: CandidateIdentityInput): string {
+  return canonicalDigest({ version, revision, sha256 });
+}
+
+/**
+ * The artifact that a device takes, or undefined when the release has none for it (`NoArtifact`).
+ *
+ * @param artifacts Artifacts of the release, at most one for each pair of architecture and form
+ * @param arch Architecture that the device reports
+ * @param form Form that the device reports; `source` matches nothing
+ *
+ * @example
+ * ```ts
+ * import { matchArtifact } from "./agent_release.ts";
+ * import { assertEquals } from "@std/assert";
+ *
+ * const url = "https://artifacts.example/fleet-agent-v1.4.0";
+ * const script = { arch: "x86_64", form: "script", url, sha256: "0".repeat(64), maxBytes: 1_048_576 } as const;
+ * assertEquals(matchArtifact([script], "x86_64", "script"), script);
+ * assertEquals(matchArtifact([script], "x86_64", "source"), undefined);
+ * ```
+ */
+export function matchArtifact(
+  artifacts: readonly ReleaseArtifact[],
+  arch: string,
+  form: string,
+): ReleaseArtifact | undefined {
+  return artifacts.find((artifact) => artifact.arch === arch && artifact.form === form);
+}
+
+/**
+ * Ports on which fetch() connects to no server, since they belong to other protocols (Fetch standard, "bad port"). Agents and
+ * updaters cannot fetch from them.
+ */
+const BLOCKED_PORTS: ReadonlySet<number> = new Set(
+  [
+    [0, 1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104, 109],
+    [110, 111, 113, 115, 117, 119, 123, 135, 137, 139, 143, 161, 179, 389, 427, 465, 512, 513, 514, 515, 526, 530],
+    [531, 532, 540, 548, 554, 556, 563, 587, 601, 636, 989, 990, 993, 995, 1719, 1720, 1723, 2049, 3659, 4045, 4190],
+    [5060, 5061, 6000, 6566, 6665, 6666, 6667, 6668, 6669, 6679, 6697, 10080],
+  ].flat(),
+);
+
+/** A rule that is broken. */
+export interface ReleaseProblem {
+  /** Dotted path of the field. */
+  readonly field: string;
+  /** One line that begins with it. */
+  readonly message: string;
+}
+
+/**
+ * What is wrong with the artifacts of a release, though its documents can be read.
+ *
+ * @param artifacts The artifacts
+ * @param path Dotted path where they stand
+ */
+export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url">[], path: string): ReleaseProblem[] {
+  return artifacts.flatMap(({ url }, index) => {
+    const port = portOf(url);
+    if (port === undefined || !BLOCKED_PORTS.has(port)) return [];
+    const field = `${path}[${index}].url`;
+    return [{ field, message: `${field}: no device can fetch from port ${port}, which belongs to another protocol` }];
+  });
+}
+
+/** The port that a URL names; undefined for the scheme's own. */
+function portOf(url: string): number | undefined {
+  if (!url.startsWith("oci:")) {
+    const { port } = new URL(url);
+    return port === "" ? undefined : Number(port);
+  }
+  const reference = parseOciReference(url);
+  const port = "host" in reference ? /:(\d+)$/.exec(reference.host)?.[1] : undefined;
+  return port === undefined ? undefined : Number(port);
+}

@@ -1,13 +1,21 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertNotEquals, assertRejects } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
 import { release } from "../tests/golden/fleet_documents.ts";
-import { agentReleaseSpec, agentReleaseStatus, releaseArtifact } from "./agent_release.ts";
+import {
+  agentReleaseSpec,
+  agentReleaseStatus,
+  artifactProblems,
+  matchArtifact,
+  type ReleaseArtifact,
+  releaseArtifact,
+  releaseIdentity,
+} from "./agent_release.ts";
 import { object } from "./codec.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
 import { ARTIFACT_MAX_BYTES, GROUPS_MAX, RELEASE_ARTIFACTS_MAX, RELEASE_PRIORITY_MAX } from "./limits.ts";
 
 const { spec } = release;
-const [artifact] = spec.artifacts;
+const [sample] = spec.artifacts;
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
@@ -28,16 +36,16 @@ pure("release spec: defaults are filled in, and what was written stays", () => {
 });
 
 pure("release spec: one artifact for each architecture and form, at least one", () => {
-  const every = ARCHITECTURES.flatMap((arch) => BINARY_FORMS.map((form) => ({ ...artifact, arch, form })));
+  const every = ARCHITECTURES.flatMap((arch) => BINARY_FORMS.map((form) => ({ ...sample, arch, form })));
   assertEquals(agentReleaseSpec({ ...spec, artifacts: every }, "").artifacts.length, every.length);
   assertRejected(agentReleaseSpec, { ...spec, artifacts: [] }, "artifacts", "none", "at least 1");
-  assertRejected(agentReleaseSpec, { ...spec, artifacts: [...every, artifact] }, "artifacts[4]", "two", "is a second");
+  assertRejected(agentReleaseSpec, { ...spec, artifacts: [...every, sample] }, "artifacts[4]", "two", "is a second");
   assertRejected(
     object({ spec: agentReleaseSpec }),
-    { spec: { ...spec, artifacts: [artifact, artifact] } },
+    { spec: { ...spec, artifacts: [sample, sample] } },
     "spec.artifacts[1]",
   );
-  const many = (count: number) => ({ ...spec, artifacts: Array(count).fill(artifact) });
+  const many = (count: number) => ({ ...spec, artifacts: Array(count).fill(sample) });
   // No release can have more different ones than there are pairs, so that the number is met before the pairs.
   assertRejected(agentReleaseSpec, many(RELEASE_ARTIFACTS_MAX), "artifacts[1]");
   assertRejected(agentReleaseSpec, many(RELEASE_ARTIFACTS_MAX + 1), "artifacts", "too many", "at most 16");
@@ -55,9 +63,111 @@ pure("release spec: priority, revision, groups and artifact size at their limits
   for (const count of [1, GROUPS_MAX - 1, GROUPS_MAX]) agentReleaseSpec(groups(count), "");
   for (const count of [0, GROUPS_MAX + 1]) assertRejected(agentReleaseSpec, groups(count), "allowedGroups");
   for (const maxBytes of [1, ARTIFACT_MAX_BYTES - 1, ARTIFACT_MAX_BYTES]) {
-    releaseArtifact({ ...artifact, maxBytes }, "");
+    releaseArtifact({ ...sample, maxBytes }, "");
   }
   for (const maxBytes of [0, ARTIFACT_MAX_BYTES + 1]) {
-    assertRejected(releaseArtifact, { ...artifact, maxBytes }, "maxBytes");
+    assertRejected(releaseArtifact, { ...sample, maxBytes }, "maxBytes");
+  }
+});
+
+const artifact: ReleaseArtifact = {
+  arch: "x86_64",
+  form: "script",
+  url: "https://artifacts.example/fleet-agent-v1.4.0",
+  sha256: "ab".repeat(32),
+  maxBytes: 1_048_576,
+};
+
+Deno.test({
+  name: "releaseIdentity() stays the same over versions of this code: devices remember it",
+  permissions: "none",
+  fn() {
+    assertEquals(
+      releaseIdentity({ version: "1.4.0", revision: 1, artifact }),
+      "c911086dd9064371b7172dd49bbad958ebd4a6984510719ef1b63c076c91339e",
+    );
+  },
+});
+
+Deno.test({
+  name: "releaseIdentity() changes with version, revision and every member of the artifact, and with nothing else",
+  permissions: "none",
+  fn() {
+    const identity = releaseIdentity({ version: "1.4.0", revision: 1, artifact });
+    const changed = [
+      { version: "1.4.1", revision: 1, artifact },
+      { version: "1.4.0", revision: 2, artifact },
+      { version: "1.4.0", revision: 1, artifact: { ...artifact, arch: "aarch64" as const } },
+      { version: "1.4.0", revision: 1, artifact: { ...artifact, form: "compiled" as const } },
+      { version: "1.4.0", revision: 1, artifact: { ...artifact, url: `${artifact.url}-b` } },
+      { version: "1.4.0", revision: 1, artifact: { ...artifact, sha256: "cd".repeat(32) } },
+      { version: "1.4.0", revision: 1, artifact: { ...artifact, maxBytes: 1_048_577 } },
+    ].map(releaseIdentity);
+    for (const other of changed) assertNotEquals(other, identity);
+    assertEquals(new Set(changed).size, changed.length);
+    const newer = { ...artifact, unknownToThisVersion: true };
+    assertEquals(releaseIdentity({ version: "1.4.0", revision: 1, artifact: newer }), identity);
+  },
+});
+
+Deno.test({
+  name: "releaseIdentity() of a decoded release ignores selector, groups, priority and pause",
+  permissions: "none",
+  fn() {
+    const identityOf = (more: Record<string, unknown>) => {
+      const document = { version: "1.4.0", artifacts: [artifact], allowedGroups: ["a"], targetSelector: {}, ...more };
+      const spec = agentReleaseSpec(document, "spec");
+      const matched = matchArtifact(spec.artifacts, "x86_64", "script");
+      return matched && releaseIdentity({ ...spec, artifact: matched });
+    };
+    const identity = identityOf({});
+    assertEquals(identity, releaseIdentity({ version: "1.4.0", revision: 1, artifact }));
+    const edited = { allowedGroups: ["b"], targetSelector: { matchLabels: { site: "x" } }, priority: 5, paused: true };
+    assertEquals(identityOf(edited), identity);
+    assertNotEquals(identityOf({ revision: 2 }), identity);
+  },
+});
+
+Deno.test({
+  name: "matchArtifact() wants both architecture and form",
+  permissions: "none",
+  fn() {
+    const compiled: ReleaseArtifact = { ...artifact, form: "compiled" };
+    const arm: ReleaseArtifact = { ...artifact, arch: "aarch64" };
+    const artifacts = [artifact, compiled, arm];
+    assertEquals(matchArtifact(artifacts, "x86_64", "script"), artifact);
+    assertEquals(matchArtifact(artifacts, "x86_64", "compiled"), compiled);
+    assertEquals(matchArtifact(artifacts, "aarch64", "script"), arm);
+    assertEquals(matchArtifact(artifacts, "aarch64", "compiled"), undefined);
+    assertEquals(matchArtifact(artifacts, "x86_64", "source"), undefined);
+    assertEquals(matchArtifact([], "x86_64", "script"), undefined);
+  },
+});
+
+const fieldsOf = (...urls: string[]) => artifactProblems(urls.map((url) => ({ url })), "spec.artifacts");
+
+Deno.test("an artifact on a port that belongs to another protocol is refused, https and oci alike", () => {
+  assertEquals(fieldsOf("https://a.example/x", "https://a.example:10080/x", "oci://a.example:6000/x:1"), [
+    {
+      field: "spec.artifacts[1].url",
+      message: "spec.artifacts[1].url: no device can fetch from port 10080, which belongs to another protocol",
+    },
+    {
+      field: "spec.artifacts[2].url",
+      message: "spec.artifacts[2].url: no device can fetch from port 6000, which belongs to another protocol",
+    },
+  ]);
+});
+
+Deno.test("usual ports, and none, are taken", () => {
+  const urls = [443, 5000, 8443, 10_081].map((port) => `https://a.example:${port}/x`);
+  assertEquals(fieldsOf(...urls, "oci://a.example/x:1", "oci://[::1]:5000/x:1", "oci://[::1]/x:1"), []);
+});
+
+Deno.test("the refused ports are those that fetch() refuses by itself", async () => {
+  for (const port of [1, 6000, 10_080]) {
+    const error = await assertRejects(() => fetch(`https://localhost:${port}/`), TypeError);
+    assertEquals(/blocked/.test(`${error.message} ${error.cause}`), true, String(port));
+    assertEquals(fieldsOf(`https://localhost:${port}/`).length, 1);
   }
 });

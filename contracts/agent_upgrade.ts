@@ -9,6 +9,7 @@ import {
   type Decoded,
   decodeError,
   type Decoder,
+  flag,
   integer,
   list,
   object,
@@ -19,13 +20,25 @@ import {
   text,
 } from "./codec.ts";
 import { FAILURE_CLASSES } from "./errors.ts";
-import { architecture, detail, deviceId, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
+import {
+  architecture,
+  binaryForm,
+  detail,
+  deviceId,
+  instant,
+  reason,
+  sha256Hex,
+  shortText,
+  uuid,
+  version,
+} from "./formats.ts";
 import {
   ARTIFACT_MAX_BYTES,
   ARTIFACT_URL_MAX_CHARS,
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_LINES_MAX,
   POST_MORTEM_MAX_BYTES,
+  PROBE_CHECKS_MAX,
   STATUS_TEXT_MAX_CHARS,
   TRANSITIONS_MAX,
 } from "./limits.ts";
@@ -198,3 +211,31 @@ export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgr
   }
   return status;
 });
+
+/** Results of one check. A check after a failed one that it needs is `skipped`. */
+export const CHECK_RESULTS = ["ok", "failed", "skipped"] as const;
+
+/** Decodes one check of the report. */
+export const selfTestCheck = object({
+  name: shortText,
+  result: oneOfOr(CHECK_RESULTS, "skipped"),
+  /** Why it failed or was skipped. */
+  reason: optional(detail),
+  /** How a failure is classified: an unreachable NATS is `environment`, an unreadable config `version`. */
+  failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
+  durationMs: integer(0),
+});
+/** One check of the report. */
+export type SelfTestCheck = Decoded<typeof selfTestCheck>;
+
+/** Decodes the report. */
+export const selfTestReport = object({
+  schema: integer(1),
+  version,
+  arch: architecture,
+  form: optional(binaryForm),
+  passed: flag,
+  checks: list(selfTestCheck, PROBE_CHECKS_MAX, 1),
+});
+/** The report. */
+export type SelfTestReport = Decoded<typeof selfTestReport>;

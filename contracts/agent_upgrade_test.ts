@@ -1,13 +1,16 @@
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
 import { attempt, newerAttempt, statusRejected, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
+import { WIRE_SAMPLES } from "../tests/golden/wire_samples.ts";
 import {
   agentUpgradeAttempt,
   agentUpgradeStatus,
   artifactUrl,
+  CHECK_RESULTS,
   isTerminalPhase,
   type PostMortem,
   postMortem,
+  selfTestReport,
   TERMINAL_UPGRADE_PHASES,
   UPGRADE_PHASES,
 } from "./agent_upgrade.ts";
@@ -19,6 +22,7 @@ import {
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_LINES_MAX,
   POST_MORTEM_MAX_BYTES,
+  PROBE_CHECKS_MAX,
   STATUS_TEXT_MAX_CHARS,
   TRANSITIONS_MAX,
 } from "./limits.ts";
@@ -176,4 +180,22 @@ pure("post-mortem: exactly 8 KiB as JSON", () => {
 pure("phases: three of seven are terminal", () => {
   assertEquals(UPGRADE_PHASES.filter(isTerminalPhase), ["complete", "failed", "rollback-failed"]);
   assertEquals([...TERMINAL_UPGRADE_PHASES].length, 3);
+});
+
+const report = WIRE_SAMPLES.find(({ name }) => name === "self_test_report")?.document as Record<string, unknown>;
+const check = { name: "config", result: "ok", durationMs: 0 };
+
+pure("self-test report: strict in every field", () => assertStrictDecoder(selfTestReport, report));
+
+pure("self-test report: one to the limit of checks", () => {
+  const of = (count: number) => ({ ...report, checks: Array(count).fill(check) });
+  for (const count of [1, PROBE_CHECKS_MAX - 1, PROBE_CHECKS_MAX]) selfTestReport(of(count), "");
+  for (const count of [0, PROBE_CHECKS_MAX + 1]) assertRejected(selfTestReport, of(count), "checks");
+});
+
+pure("self-test report: every result; a newer candidate's is no reason to refuse the report", () => {
+  for (const result of CHECK_RESULTS) selfTestReport({ ...report, checks: [{ ...check, result }] }, "");
+  const newer = { ...report, checks: [{ ...check, result: "warned", failureClass: "weather" }] };
+  assertEquals(selfTestReport(newer, "").checks, [{ ...check, result: "skipped", failureClass: "internal" }]);
+  assertRejected(selfTestReport, { ...report, checks: [{ ...check, durationMs: -1 }] }, "checks[0].durationMs");
 });

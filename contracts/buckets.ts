@@ -30,7 +30,7 @@ import {
   TASK_PLAN_MAX_AGE_S,
   TASK_PLAN_MAX_BYTES,
 } from "./limits.ts";
-import { GENERATION_TOKEN } from "./desired_state.ts";
+import { GENERATION_TOKEN } from "./fleet_deployment.ts";
 
 /** Names of the buckets. */
 export const BUCKETS = {

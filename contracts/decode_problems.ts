@@ -6,7 +6,6 @@
  */
 import { decodeError, type Decoder, isOptional, structureOf } from "./codec.ts";
 import { type FleetError, isFleetError } from "./errors.ts";
-import { unknownMembers } from "./unknown_members.ts";
 
 /**
  * Lists what is wrong with a value, unknown members included, in document order; empty when it is right.
@@ -88,5 +87,39 @@ function partProblems(decoder: Decoder<unknown>, value: unknown, path: string): 
     const entry: unknown = Object.hasOwn(value, name) ? Reflect.get(value, name) : undefined;
     if (entry !== undefined) return knownProblems(member, entry, at(name));
     return isOptional(member) ? [] : [decodeError(at(name), "is missing")];
+  });
+}
+
+/** A member that a decoder does not know. */
+export interface UnknownMember {
+  /** Dotted path of the member. */
+  readonly path: string;
+  /** Its own name, the last part of the path. */
+  readonly name: string;
+  /** Names that the decoder knows at the same place. */
+  readonly known: readonly string[];
+}
+
+/**
+ * Lists the members of a value that its decoder ignores, in document order.
+ *
+ * @param decoder The decoder of the value
+ * @param value A parsed value that the decoder accepts or rejects; where its type is wrong, nothing is looked at
+ * @param path Dotted path where the value stands. Default the document itself
+ */
+export function unknownMembers(decoder: Decoder<unknown>, value: unknown, path = ""): UnknownMember[] {
+  const structure = structureOf(decoder);
+  if (structure === undefined || typeof value !== "object" || value === null) return [];
+  if (structure.kind === "list") {
+    if (!Array.isArray(value)) return [];
+    return value.flatMap((entry, index) => unknownMembers(structure.item, entry, `${path}[${index}]`));
+  }
+  if (Array.isArray(value)) return [];
+  return Object.entries(value).flatMap(([name, entry]) => {
+    const at = path === "" ? name : `${path}.${name}`;
+    if (structure.kind === "map") return unknownMembers(structure.item, entry, at);
+    const member = Object.hasOwn(structure.members, name) ? structure.members[name] : undefined;
+    if (member === undefined) return [{ path: at, name, known: Object.keys(structure.members) }];
+    return unknownMembers(member, entry, at);
   });
 }

@@ -3,10 +3,33 @@
  *
  * @module
  */
-import { type Decoded, flag, integer, list, map, object, oneOf, optional, text } from "./codec.ts";
-
-import { architecture, detail, deviceId, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
-import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
+import {
+  decodeBytes,
+  type Decoded,
+  flag,
+  integer,
+  list,
+  map,
+  object,
+  oneOf,
+  optional,
+  parseJson,
+  text,
+} from "./codec.ts";
+import { unknownProblems } from "./decode_problems.ts";
+import {
+  architecture,
+  detail,
+  deviceId,
+  groups,
+  instant,
+  reason,
+  sha256Hex,
+  shortText,
+  uuid,
+  version,
+} from "./formats.ts";
+import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
 
 /** Schema version of the documents of this file. */
@@ -95,3 +118,29 @@ export const heartbeat = object({
 });
 /** A heartbeat. */
 export type Heartbeat = Decoded<typeof heartbeat>;
+
+/** Newest schema of the document. */
+export const DEVICE_GROUPS_SCHEMA = 1;
+
+/** Decodes the groups of a device. */
+export const deviceGroups = object({
+  schema: integer(1, DEVICE_GROUPS_SCHEMA),
+  /** Groups that authorize the device; none authorizes it nowhere. */
+  groups,
+});
+/** The groups of a device. */
+export type DeviceGroups = Decoded<typeof deviceGroups>;
+
+/**
+ * Reads the groups of a device. It is strict, unlike what devices and the operator write to one another: a member that is
+ * not understood may be a condition, and what is authorized under a condition must not be authorized without it.
+ *
+ * @param bytes The document, at most {@link DEVICE_GROUPS_MAX_BYTES}
+ * @throws {FleetError} `E_DECODE` naming the first problem
+ */
+export function readDeviceGroups(bytes: Uint8Array): DeviceGroups {
+  const document = decodeBytes(deviceGroups, bytes, DEVICE_GROUPS_MAX_BYTES);
+  const [unknown] = unknownProblems(deviceGroups, parseJson(bytes, { maxBytes: DEVICE_GROUPS_MAX_BYTES }));
+  if (unknown !== undefined) throw unknown;
+  return document;
+}

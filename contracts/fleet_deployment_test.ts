@@ -1,11 +1,24 @@
 import { assert, assertEquals, assertLess } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
 import { deployment, deploymentFailed, desiredWeb } from "../tests/golden/deployment_documents.ts";
+import { WIRE_SAMPLES } from "../tests/golden/wire_samples.ts";
 import { BUCKET_SPECS, BUCKETS, deploymentStatusFilter, deploymentStatusKey } from "./buckets.ts";
-import { CONTAINER_STATES, DEPLOYMENT_PHASES, DEPLOYMENT_REASONS, deploymentStatus } from "./deployment_status.ts";
-import { desiredDeployment, desiredEntry } from "./desired_state.ts";
-import { fleetDeploymentSpec, fleetDeploymentStatus } from "./fleet_deployment.ts";
+import {
+  CONTAINER_STATES,
+  DEPLOYMENT_PHASES,
+  DEPLOYMENT_REASONS,
+  deploymentStatus,
+  DESIRED_ENTRY_SCHEMA_NEWEST,
+  desiredDeployment,
+  desiredEntry,
+  desiredGeneration,
+  entrySchemaOf,
+  fleetDeploymentSpec,
+  fleetDeploymentStatus,
+  GENERATION_TOKEN,
+} from "./fleet_deployment.ts";
 import { uuid } from "./formats.ts";
+import { podmanV0 } from "./podman_workload.ts";
 import * as limits from "./limits.ts";
 
 function pure(name: string, fn: () => void): void {
@@ -96,4 +109,37 @@ pure("limits: a list of all containers fits one answer of Podman", () => {
   // What Podman says of one beside its labels, and the labels that a deployment may have.
   const averageBytes = 2 * 1_024 + 4 * 1_024;
   assertLess(limits.DEVICE_CONTAINERS_MAX * averageBytes, limits.PODMAN_ANSWER_MAX_BYTES);
+});
+
+function sample(name: string): Record<string, unknown> {
+  const found = WIRE_SAMPLES.find((candidate) => candidate.name === name);
+  assert(found !== undefined);
+  return found.document as Record<string, unknown>;
+}
+
+pure("desired generation: strict in every field", () => {
+  const document = sample("desired_generation");
+  assertStrictDecoder(desiredGeneration, document);
+  assertRejected(desiredGeneration, { ...document, generation: 0 }, "generation");
+  desiredGeneration({ ...document, entries: 0 }, "");
+  assertRejected(desiredGeneration, { ...document, entries: -1 }, "entries");
+});
+
+pure("desired entry: strict in every field, whatever else the workload says", () => {
+  const document = sample("desired_entry");
+  assertStrictDecoder(desiredEntry, document);
+  desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
+});
+
+pure("the generation's token is no deployment id", () => assertRejected(uuid, GENERATION_TOKEN, ""));
+
+pure("an entry asks for the oldest agent that knows all of it", () => {
+  const schemaOf = (changes: Record<string, unknown>) =>
+    entrySchemaOf(podmanV0({ containers: [{ name: "app", image: "localhost/app:1", ...changes }] }, ""));
+  for (const old of [{}, { env: { A: "1" } }, { limits: {} }, { secrets: [] }]) assertEquals(schemaOf(old), 1);
+  for (
+    const late of [{ limits: { memoryMiB: 64 } }, { healthCheck: { command: ["c"] } }, { secrets: [{ name: "s" }] }]
+  ) {
+    assertEquals(schemaOf(late), DESIRED_ENTRY_SCHEMA_NEWEST);
+  }
 });

@@ -3,16 +3,14 @@ import { assert, assertEquals, assertLess, assertLessOrEqual } from "@std/assert
 import { beat, device, info, release } from "../tests/golden/fleet_documents.ts";
 import { attempt, newerAttempt, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
 import { agentReleaseSpec } from "./agent_release.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem } from "./agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem, selfTestReport } from "./agent_upgrade.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "./buckets.ts";
-import { deviceInfo, heartbeat } from "./device.ts";
-import { deviceGroups } from "./device_groups.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "./device.ts";
 import { deviceSpec, deviceStatus } from "./device_resource.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
-import * as limits from "./limits.ts";
 import { formatReadinessStatus, READINESS_STEPS } from "./readiness.ts";
-import { selfTestReport } from "./self_test_report.ts";
 import { attemptOutcome, encodeUpdaterResponse, type UpdaterState, updaterState } from "./updater_protocol.ts";
+import * as limits from "./limits.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });

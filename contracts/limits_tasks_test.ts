@@ -9,11 +9,10 @@ import {
   taskRun,
 } from "../tests/golden/task_documents.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "./buckets.ts";
-import * as limits from "./limits.ts";
 import { type CommandReport, systemUpgradeAttempt, systemUpgradeStatus } from "./system_upgrade.ts";
-import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "./task_plan.ts";
-import { taskRunSpec, taskRunStatus } from "./task_run.ts";
+import { taskHistoryRecord, taskPlanChunk, taskPlanManifest, taskRunSpec, taskRunStatus } from "./task_run.ts";
 import { encodeUpdaterResponse, updaterState } from "./updater_protocol.ts";
+import * as limits from "./limits.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });

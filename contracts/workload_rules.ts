@@ -6,9 +6,8 @@
  */
 import { decodeError } from "./codec.ts";
 import type { FleetError } from "./errors.ts";
-import { canonicalIp, isEveryAddress } from "./ip_address.ts";
+import { managedPaths } from "./managed_paths.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
-import { exposedPath } from "./protected_paths.ts";
 
 const EVERY = "every address";
 
@@ -66,4 +65,61 @@ function portProblems({ containers }: PodmanV0, path: string): FleetError[] {
       return [decodeError(`${at}.hostPort`, `${port} is published twice: for ${addresses}`)];
     })
   );
+}
+
+/** Sockets of Podman and of the service managers of users. */
+const SOCKET_DIRECTORIES = ["/run/podman", "/run/user"];
+
+/**
+ * The folders and links of a device that no container may be given: all managed ones, and those of Podman's sockets.
+ *
+ * @param root Prefix of all managed paths. Default none
+ */
+export function protectedPaths(root = ""): readonly string[] {
+  const { agentConfig, agentLink, agentStateDirectory, binariesDirectory, runDirectory } = managedPaths(root);
+  return [parentOf(agentConfig), runDirectory, parentOf(agentStateDirectory), binariesDirectory, agentLink]
+    .concat(SOCKET_DIRECTORIES);
+}
+
+/**
+ * The protected path that a container would see with a path of the device: the same one, one around it, or one below it.
+ *
+ * @param path An absolute path without `.` and `..`
+ * @param guarded Protected paths. Default those of a device
+ */
+export function exposedPath(path: string, guarded: readonly string[] = protectedPaths()): string | undefined {
+  // What /var/run has been since long before any system that the fleet runs on.
+  const plain = path.replaceAll(/\/+/g, "/").replace(/^\/var\/run(?=\/|$)/, "/run");
+  return guarded.find((one) => isWithin(one, plain) || isWithin(plain, one));
+}
+
+function isWithin(path: string, directory: string): boolean {
+  const prefix = directory.endsWith("/") ? directory : `${directory}/`;
+  return path === directory || `${path}/`.startsWith(prefix);
+}
+
+function parentOf(path: string): string {
+  return path.slice(0, path.lastIndexOf("/"));
+}
+
+const OCTET = "(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])";
+const IPV4 = new RegExp(`^${OCTET}(?:\\.${OCTET}){3}$`);
+
+/**
+ * The one spelling of an address, for comparisons: an IPv6 address as RFC 5952 writes it, an IPv4 address as the IPv6
+ * address that stands for it; undefined for what is no address.
+ *
+ * @param text An address without brackets, zone and port
+ */
+export function canonicalIp(text: string): string | undefined {
+  const address = IPV4.test(text) ? `::ffff:${text}` : text;
+  if (!/^[0-9a-f.]*:[0-9a-f:.]*$/i.test(address)) return undefined;
+  return URL.parse(`http://[${address}]/`)?.hostname.slice(1, -1);
+}
+
+const ALL = new Set(["::", canonicalIp("0.0.0.0")]);
+
+/** Whether a text stands for every address of a device: `0.0.0.0`, `::` in any spelling, or nothing at all. */
+export function isEveryAddress(text: string): boolean {
+  return text === "" || ALL.has(canonicalIp(text));
 }

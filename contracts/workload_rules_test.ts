@@ -1,6 +1,6 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { podmanV0 } from "./podman_workload.ts";
-import { workloadProblems } from "./workload_rules.ts";
+import { canonicalIp, exposedPath, isEveryAddress, protectedPaths, workloadProblems } from "./workload_rules.ts";
 
 /** What is wrong with containers that the decoder takes, as it took them when they were stored. */
 function problems(...containers: Record<string, unknown>[]): string[] {
@@ -58,4 +58,77 @@ pure("workloadProblems(): an address is one", () => {
   // Stored in lower case: earlier agents take no other.
   const { containers } = podmanV0({ containers: [{ name: "a", image: "localhost/a:1", ...ports("FE80::1") }] }, "");
   assertEquals(containers[0]?.ports?.[0]?.hostIp, "fe80::1");
+});
+
+pure("exposedPath(): the fleet's own folders, what is in them, and every folder around them", () => {
+  const exposed = {
+    "/etc/harmony-fleet": "/etc/harmony-fleet",
+    "/etc/harmony-fleet/": "/etc/harmony-fleet",
+    "//etc//harmony-fleet//nats-password": "/etc/harmony-fleet",
+    "/run/harmony-fleet/updater.sock": "/run/harmony-fleet",
+    "/var/run/harmony-fleet": "/run/harmony-fleet",
+    "/var/lib/harmony-fleet/agent": "/var/lib/harmony-fleet",
+    "/usr/lib/harmony-fleet": "/usr/lib/harmony-fleet",
+    "/usr/local/bin/fleet-agent": "/usr/local/bin/fleet-agent",
+    "/run/user/990/podman/podman.sock": "/run/user",
+    "/run/user/990/bus": "/run/user",
+    "/var/run/podman/podman.sock": "/run/podman",
+  };
+  for (const [path, guarded] of Object.entries(exposed)) assertEquals(exposedPath(path), guarded, path);
+  for (const parent of ["/", "//", "/etc", "/etc/", "/run", "/var/run", "/var/lib", "/usr/local/bin"]) {
+    assertEquals(typeof exposedPath(parent), "string", parent);
+  }
+});
+
+pure("exposedPath(): whatever else a device has is its containers' to see", () => {
+  for (
+    const path of [
+      "/etc/shop",
+      "/etc/harmony-fleet2",
+      "/etc/localtime",
+      "/run/dbus/system_bus_socket",
+      "/var/lib/shop",
+      "/data",
+      "/proc",
+      "/sys",
+      "/dev/ttyUSB0",
+      "/srv/etc/harmony-fleet",
+    ]
+  ) assertEquals(exposedPath(path), undefined, path);
+  assertEquals(exposedPath("/srv/etc", protectedPaths("/srv")), "/srv/etc/harmony-fleet");
+});
+
+pure("canonicalIp(): every spelling of an address is the same one", () => {
+  for (const same of [["FE80::1", "fe80:0:0::1"], ["::1", "0:0:0:0:0:0:0:1"], ["::ffff:10.0.0.1", "10.0.0.1"]]) {
+    const [first = "", second = ""] = same.map(canonicalIp);
+    assert(first !== "", same.join());
+    assertEquals(first, second);
+  }
+  assertNotEquals(canonicalIp("10.0.0.1"), canonicalIp("10.0.0.2"));
+});
+
+pure("canonicalIp(): what is no address", () => {
+  const wrong = [
+    "999.1.2.3",
+    "10.0.0",
+    "10.0.0.0.1",
+    "10.0.0.01",
+    "0x7f.0.0.1",
+    "dead",
+    "",
+    ":",
+    ":::",
+    "1::2::3",
+    "::g",
+  ];
+  for (
+    const text of [...wrong, "1:2:3:4:5:6:7:8:9", "[::1]", "::1]/", "fe80::1%eth0", "::1 ", "localhost", "::999.1.1.1"]
+  ) {
+    assertEquals(canonicalIp(text), undefined, text);
+  }
+});
+
+pure("isEveryAddress(): nothing, and both wildcards in any spelling", () => {
+  for (const every of ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0", "::ffff:0.0.0.0"]) assert(isEveryAddress(every), every);
+  for (const one of ["127.0.0.1", "::1", "dead"]) assert(!isEveryAddress(one), one);
 });

@@ -4,14 +4,13 @@
  * @module
  */
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
-import type { DeploymentStatus } from "../contracts/deployment_status.ts";
-import type { DesiredEntry } from "../contracts/desired_state.ts";
 import type { Heartbeat } from "../contracts/device.ts";
+import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
-import type { TaskHistoryRecord } from "../contracts/task_plan.ts";
-import type { TaskPlan } from "../fleet/tasks/task_plan_documents.ts";
-import type { LeftOutDevice } from "../fleet/tasks/task_targets.ts";
+import type { TaskHistoryRecord } from "../contracts/task_run.ts";
 import type { ResourceStore } from "../fleet/stores/port.ts";
+import type { TaskPlan } from "../fleet/tasks/plan.ts";
+import type { LeftOutDevice } from "../fleet/tasks/targets.ts";
 
 /** A document of a device, as it stands in NATS. */
 export type Reported<T> =

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { exposedPath, protectedPaths } from "../../contracts/protected_paths.ts";
+import { exposedPath, protectedPaths } from "../../contracts/workload_rules.ts";
 import { natsSecretFiles } from "../../lib/bus/nats_settings.ts";
 import type { AgentConfig } from "../config.ts";
 

@@ -1,9 +1,9 @@
 /**
- * How each deployment stands on the device, as its status tells (`contracts/deployment_status.ts`).
+ * How each deployment stands on the device, as its status tells (`contracts/fleet_deployment.ts`).
  *
  * @module
  */
-import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../contracts/deployment_status.ts";
+import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded, uuid } from "../../contracts/formats.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import type { HeldState } from "./desired_state.ts";

@@ -7,7 +7,7 @@
  */
 import { desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
 import { parseJson } from "../../contracts/codec.ts";
-import { type DesiredEntry, desiredEntry, desiredGeneration } from "../../contracts/desired_state.ts";
+import { type DesiredEntry, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DESIRED_ENTRIES_MAX, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";

@@ -4,9 +4,12 @@
  *
  * @module
  */
-import { DESIRED_ENTRY_SCHEMA_NEWEST, desiredDeployment } from "../../contracts/desired_state.ts";
-import type { DeploymentReason } from "../../contracts/deployment_status.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
+import {
+  type DeploymentReason,
+  DESIRED_ENTRY_SCHEMA_NEWEST,
+  desiredDeployment,
+} from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { volumeProblems } from "../../contracts/workload_rules.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { type Decoded, integer, list, object, oneOfOr, text } from "../../contracts/codec.ts";
-import { DEPLOYMENT_REASONS } from "../../contracts/deployment_status.ts";
+import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
 import { detail } from "../../contracts/formats.ts";
 import {
   DEVICE_CONTAINERS_MAX,

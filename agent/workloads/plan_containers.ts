@@ -9,7 +9,7 @@
  *
  * @module
  */
-import type { DeploymentReason } from "../../contracts/deployment_status.ts";
+import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 import { deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../contracts/deployment_status.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { DeploymentReason } from "../../contracts/deployment_status.ts";
+import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { Problem, Step } from "./plan_containers.ts";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { DEPLOYMENT_PHASES } from "../../contracts/deployment_status.ts";
+import { DEPLOYMENT_PHASES } from "../../contracts/fleet_deployment.ts";
 import { seededRandom } from "../../tests/fakes/seeded_random.ts";
 import { type Contribution, DeploymentCounts, type ReportedState } from "./deployment_counts.ts";
 import { deploymentTargetState } from "./deployment_target.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { DeploymentPhase } from "../../contracts/deployment_status.ts";
+import type { DeploymentPhase } from "../../contracts/fleet_deployment.ts";
 
 /** States of a target; each target is in exactly one. */
 export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;

@@ -3,8 +3,14 @@
  *
  * @module
  */
-import type { AgentRelease, AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { candidateIdentity, matchArtifact, releaseIdentity } from "../../contracts/release_identity.ts";
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  candidateIdentity,
+  matchArtifact,
+  type ReleaseArtifact,
+  releaseIdentity,
+} from "../../contracts/agent_release.ts";
 
 /** The artifact that a device takes, and the identity that it gives the release there. */
 export interface ReleaseTarget {

@@ -4,9 +4,8 @@
  * @module
  */
 import { sameContainers } from "../../contracts/container_content.ts";
-import { DESIRED_ENTRY_SCHEMA, entrySchemaOf } from "../../contracts/desired_state.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 
 /** What would become of the devices that a deployment is placed on. */

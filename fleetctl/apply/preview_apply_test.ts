@@ -1,8 +1,7 @@
 import { assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import { type AgentRelease, releaseIdentity } from "../../contracts/agent_release.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { releaseIdentity } from "../../contracts/release_identity.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
 import { ARTIFACT, deployment, release } from "../../tests/fakes/operator_samples.ts";

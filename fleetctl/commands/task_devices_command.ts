@@ -5,11 +5,10 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { lateFromMs } from "../../fleet/tasks/history.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { type LeftOutDevice, type TaskTargetState, taskTargetState } from "../../fleet/tasks/targets.ts";
 import { printableJson } from "../../lib/printable.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import { lateFromMs } from "../../fleet/tasks/task_history.ts";
-import { type TaskTargetState, taskTargetState } from "../../fleet/tasks/task_target_state.ts";
-import type { LeftOutDevice } from "../../fleet/tasks/task_targets.ts";
 import { EXIT, type ExitCode } from "../exit_code.ts";
 import type { TaskOnDevices, TaskTargetDocuments } from "../fleet_access.ts";
 import { type Invocation, LEFT_OUT, type TaskPhaseName } from "../invocation.ts";

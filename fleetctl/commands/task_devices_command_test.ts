@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { TaskRunStatus } from "../../contracts/task_run.ts";
 import { taskRun } from "../../tests/fakes/task_samples.ts";
-import { planDocuments } from "../../fleet/tasks/task_plan_documents.ts";
+import { planDocuments } from "../../fleet/tasks/plan.ts";
 import { targetsOfRun } from "./task_devices_command.ts";
 
 Deno.test("targetsOfRun(): who was released is known by the run's own count when nothing is left of its intents", () => {

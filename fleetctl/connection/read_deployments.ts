@@ -4,8 +4,7 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { deploymentStatus } from "../../contracts/deployment_status.ts";
-import { desiredEntry, GENERATION_TOKEN } from "../../contracts/desired_state.ts";
+import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { DEPLOYMENT_STATUS_MAX_BYTES, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";

@@ -9,7 +9,7 @@ import { SYSTEM_ATTEMPT_MAX_BYTES, SYSTEM_STATUS_MAX_BYTES } from "../../contrac
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { loadManifest } from "../../fleet/tasks/load_plan.ts";
+import { loadManifest } from "../../fleet/tasks/plan.ts";
 import type { SystemUpgradeOnDevice } from "../fleet_access.ts";
 import { readReported } from "./read_reported.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_plan.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type { TaskHistory } from "../fleet_access.ts";

@@ -1,7 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../contracts/buckets.ts";
-import type { DeploymentStatus } from "../../contracts/deployment_status.ts";
-import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
 import { assertGolden } from "../../tests/golden/golden.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployment_status.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DeploymentTargetState } from "../../fleet/deployments/deployment_target.ts";
 import { livenessCell } from "../devices/device_state.ts";

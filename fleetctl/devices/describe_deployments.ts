@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { DeploymentStatus } from "../../contracts/deployment_status.ts";
+import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { reportColumns } from "../deployments/deployment_target_table.ts";
 import type { DeploymentOnDevice, Reported } from "../fleet_access.ts";
 import { indented } from "../render/conditions.ts";

@@ -7,7 +7,7 @@ import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../../tests/fakes/scripted_system.ts";
 import { taskRun } from "../../tests/fakes/task_samples.ts";
 import { assertGolden } from "../../tests/golden/golden.ts";
-import { planDocuments } from "../../fleet/tasks/task_plan_documents.ts";
+import { planDocuments } from "../../fleet/tasks/plan.ts";
 import { describeCommand } from "../commands/describe_command.ts";
 
 const uidOf = (index: number) => `00000000-0000-4000-8000-${String(index).padStart(12, "0")}`;

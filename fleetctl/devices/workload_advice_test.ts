@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { DeploymentReason } from "../../contracts/deployment_status.ts";
+import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { ago } from "../../tests/fakes/memory_fleet.ts";
 import type { DeviceView } from "./device_view.ts";
 import { workloadAdvice } from "./workload_advice.ts";

@@ -4,14 +4,13 @@
  *
  * @module
  */
+import { artifactProblems } from "../../contracts/agent_release.ts";
 import { type Decoder, flag, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
-import { knownProblems } from "../../contracts/decode_problems.ts";
+import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { instant, labels, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import { artifactProblems } from "../../contracts/release_rules.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
-import { unknownMembers } from "../../contracts/unknown_members.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { RESOURCE_RULES } from "../../fleet/stores/resource_rules.ts";
 import { FLEETCTL_KINDS, type FleetctlKind, type ManifestInput, type ManifestProblem } from "./manifest_input.ts";

@@ -7,7 +7,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
 import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
 import type { TaskRunSpec } from "../../contracts/task_run.ts";
-import { TargetCollector } from "../../fleet/tasks/task_targets.ts";
+import { TargetCollector } from "../../fleet/tasks/targets.ts";
 
 /** What a run would do. */
 export interface RunPreview {

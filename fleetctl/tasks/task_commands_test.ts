@@ -3,14 +3,13 @@ import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../contracts
 import { FleetError } from "../../contracts/errors.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
+import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../../tests/fakes/scripted_system.ts";
 import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { historyRecord } from "../../tests/golden/task_documents.ts";
 import { assertGolden } from "../../tests/golden/golden.ts";
-import { leftOutDocuments } from "../../fleet/tasks/task_left_out.ts";
-import { planDocuments } from "../../fleet/tasks/task_plan_documents.ts";
+import { historyRecord } from "../../tests/golden/task_documents.ts";
 import { applyCommand, readManifests } from "../commands/apply_command.ts";
 import { describeCommand } from "../commands/describe_command.ts";
 import { getCommand } from "../commands/get_command.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { TaskHistoryRecord } from "../../contracts/task_plan.ts";
+import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
 import { ageOf } from "../render/age.ts";
 import { type Column, NONE } from "../render/table.ts";
 

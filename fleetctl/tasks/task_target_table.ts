@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import type { TaskTargetState } from "../../fleet/tasks/task_target_state.ts";
+import type { TaskTargetState } from "../../fleet/tasks/targets.ts";
 import { livenessCell } from "../devices/device_state.ts";
 import type { Reported } from "../fleet_access.ts";
 import { LEFT_OUT } from "../invocation.ts";

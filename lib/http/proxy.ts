@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { canonicalIp } from "../../contracts/ip_address.ts";
+import { canonicalIp } from "../../contracts/workload_rules.ts";
 
 /** Reads a variable of the environment. */
 export type Environment = (name: string) => string | undefined;

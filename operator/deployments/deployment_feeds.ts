@@ -4,17 +4,16 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { GENERATION_TOKEN } from "../../contracts/desired_state.ts";
 import { FleetError } from "../../contracts/errors.ts";
+import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { StoreEvent } from "../../fleet/stores/port.ts";
 import type { BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { StoreEvent } from "../../fleet/stores/port.ts";
-import type { DeploymentView, ReplayedBucket } from "./deployment_view.ts";
-import { readEntry, readGeneration, readReport } from "./desired_documents.ts";
 import type { FleetView } from "../devices/fleet_view.ts";
 import type { Interner } from "../runtime/interner.ts";
+import type { DeploymentView, ReplayedBucket } from "./deployment_view.ts";
+import { readEntry, readGeneration, readReport } from "./desired_documents.ts";
 
 /** Who is told what to look at. */
 export interface LookAtDeployments {

@@ -5,14 +5,13 @@
  * @module
  */
 import { canonicalJson } from "../../contracts/canonical_json.ts";
-import { type DesiredDeployment, entrySchemaOf } from "../../contracts/desired_state.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { type DesiredDeployment, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { type Contribution, DeploymentCounts } from "../../fleet/deployments/deployment_counts.ts";
-import type { DeploymentFacts, GenerationFacts, HeldDesired, PlacedDeployment } from "./desired_plan.ts";
-import type { HeldEntry, HeldReport } from "./desired_documents.ts";
 import { type ResourceChange, resourceChange } from "../devices/fleet_view.ts";
+import type { HeldEntry, HeldReport } from "./desired_documents.ts";
+import type { DeploymentFacts, GenerationFacts, HeldDesired, PlacedDeployment } from "./desired_plan.ts";
 
 /** A deployment with the entry that devices get of it. */
 export interface KnownDeployment extends PlacedDeployment {

@@ -11,13 +11,12 @@ import {
   generationKey,
 } from "../../contracts/buckets.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
-import type { DesiredGeneration } from "../../contracts/desired_state.ts";
-import type { FleetDeployment, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
-import type { NextGeneration } from "./desired_plan.ts";
+import type { DesiredGeneration, FleetDeployment, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
-import type { KnownDeployment } from "./deployment_view.ts";
+import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { OBSERVED, type Observer } from "../runtime/observer.ts";
+import type { KnownDeployment } from "./deployment_view.ts";
+import type { NextGeneration } from "./desired_plan.ts";
 
 /** Schema version of the generation that is written. */
 const GENERATION_SCHEMA = 1;

@@ -6,16 +6,15 @@
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
-import { deploymentStatus } from "../../contracts/deployment_status.ts";
-import { desiredEntry, desiredGeneration } from "../../contracts/desired_state.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import { deploymentStatus, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
 import type { ReportedState } from "../../fleet/deployments/deployment_counts.ts";
-import type { EntryFacts, GenerationFacts } from "./desired_plan.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Interner } from "../runtime/interner.ts";
+import type { EntryFacts, GenerationFacts } from "./desired_plan.ts";
 
 /** An entry of a device. */
 export interface HeldEntry extends EntryFacts {

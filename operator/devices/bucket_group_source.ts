@@ -8,7 +8,7 @@
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { readDeviceGroups } from "../../contracts/device_groups.ts";
+import { readDeviceGroups } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { bounded, deviceId as deviceIdFormat } from "../../contracts/formats.ts";

@@ -6,10 +6,9 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
+import { type AgentRelease, candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
-import { candidateIdentity, releaseIdentity } from "../../contracts/release_identity.ts";
 
 /** What a device's status remembers of failures. */
 export interface FailureMemory {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
-import { candidateIdentity, releaseIdentity } from "../../contracts/release_identity.ts";
+import { candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
 import { ARTIFACT, digest, release } from "../../tests/fakes/operator_samples.ts";
 import { type FailureMemory, type FailureReport, nextFailures } from "./failures.ts";
 

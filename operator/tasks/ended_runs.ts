@@ -9,14 +9,13 @@
 import { BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { ENDED_RUN_LOOK_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
-import type { TaskHistoryRecord } from "../../contracts/task_plan.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import { historyRecord, lateFromMs } from "../../fleet/tasks/task_history.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import { historyRecord, lateFromMs } from "../../fleet/tasks/history.ts";
+import { loadManifest } from "../../fleet/tasks/plan.ts";
 import { OBSERVED } from "../runtime/observer.ts";
 import type { WriteThrottle } from "../runtime/write_throttle.ts";
 import { firstOf, soonest } from "./bounded_steps.ts";
 import { goneRunRecord } from "./gone_run_record.ts";
-import { loadManifest } from "../../fleet/tasks/load_plan.ts";
 import { RunRecords } from "./run_records.ts";
 import { readResult, RunStatuses } from "./run_statuses.ts";
 import type { TaskContext } from "./task_context.ts";

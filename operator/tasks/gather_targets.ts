@@ -15,7 +15,7 @@ import {
   type RunTargets,
   type TargetCandidate,
   TargetCollector,
-} from "../../fleet/tasks/task_targets.ts";
+} from "../../fleet/tasks/targets.ts";
 import { holdDocument } from "../devices/bus_documents.ts";
 import type { DeviceRecord } from "../devices/fleet_view.ts";
 import { Interner } from "../runtime/interner.ts";

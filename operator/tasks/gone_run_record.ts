@@ -6,10 +6,9 @@
  */
 import { BUCKETS, runFilter, splitSystemUpgradeKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import type { TaskHistoryRecord } from "../../contracts/task_plan.ts";
-import { deletedUnplanned, deletedWhileRunning, historyRecord } from "../../fleet/tasks/task_history.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import { loadPlan } from "../../fleet/tasks/load_plan.ts";
+import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import { deletedUnplanned, deletedWhileRunning, historyRecord } from "../../fleet/tasks/history.ts";
+import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
 import { errorLine, RunProgress } from "./run_progress.ts";
 import { readRecord } from "./run_records.ts";
 import { readResult } from "./run_statuses.ts";

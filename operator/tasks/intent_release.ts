@@ -6,8 +6,8 @@
  */
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { Wave } from "../../fleet/tasks/task_decision.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
+import type { Wave } from "../../fleet/tasks/run_state.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { OBSERVED } from "../runtime/observer.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { firstOf } from "./bounded_steps.ts";

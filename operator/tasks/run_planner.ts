@@ -9,18 +9,14 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
-import type { LeftOutReason } from "../../contracts/task_plan.ts";
-import type { TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
-import { decidePlanning } from "../../fleet/tasks/task_decision.ts";
-import { planningFailureText } from "./task_failure_text.ts";
-import { leftOutDocuments } from "../../fleet/tasks/task_left_out.ts";
-import { planDocuments, type TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import { runDeadlineMs } from "../../fleet/tasks/task_run_status.ts";
-import type { RunTargets } from "../../fleet/tasks/task_targets.ts";
+import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
+import { leftOutDocuments, loadPlan, planDocuments, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import { decidePlanning, runDeadlineMs } from "../../fleet/tasks/run_state.ts";
+import type { RunTargets } from "../../fleet/tasks/targets.ts";
 import { OBSERVED } from "../runtime/observer.ts";
 import { type GatherContext, gatherTargets } from "./gather_targets.ts";
-import { loadPlan } from "../../fleet/tasks/load_plan.ts";
 import type { TaskContext } from "./task_context.ts";
+import { planningFailureText } from "./task_failure_text.ts";
 import type { TaskWrites } from "./task_writes.ts";
 
 /** What became of planning a run. */

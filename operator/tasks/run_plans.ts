@@ -7,9 +7,8 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { UPDATER_LOOK_MS } from "../../contracts/limits.ts";
 import type { TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import { knownCapabilities } from "../../fleet/tasks/task_targets.ts";
-import { loadPlan } from "../../fleet/tasks/load_plan.ts";
+import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import { knownCapabilities } from "../../fleet/tasks/targets.ts";
 import { planRun } from "./run_planner.ts";
 import type { TaskContext } from "./task_context.ts";
 

@@ -7,9 +7,9 @@
  * @module
  */
 import { bounded } from "../../contracts/formats.ts";
-import type { Wave, WaveCounts } from "../../fleet/tasks/task_decision.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import type { TaskResult } from "../../fleet/tasks/task_result.ts";
+import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import type { TaskResult } from "../../fleet/tasks/system_upgrade.ts";
 
 /** How a device stands in its run. */
 export const TARGET_STATES = ["waiting", "released", "late", "succeeded", "failed"] as const;

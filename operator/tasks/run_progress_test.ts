@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { planManifest } from "../../tests/golden/task_documents.ts";
-import type { TaskResult } from "../../fleet/tasks/task_result.ts";
+import type { TaskResult } from "../../fleet/tasks/system_upgrade.ts";
 import { RunProgress } from "./run_progress.ts";
 
 function pure(name: string, fn: () => void): void {

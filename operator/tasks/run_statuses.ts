@@ -18,7 +18,7 @@ import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { BusEntry, KvBucket, WatchEvent } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { judgeResult, type TaskResult } from "../../fleet/tasks/task_result.ts";
+import { judgeResult, type TaskResult } from "../../fleet/tasks/system_upgrade.ts";
 import { runWatchLoop } from "../runtime/watch_loop.ts";
 
 /** What statuses are read with. */

@@ -11,7 +11,7 @@ import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { GroupAnswers, GroupSource } from "../devices/group_source.ts";
-import { isAuthorized } from "../../fleet/tasks/task_decision.ts";
+import { isAuthorized } from "../../fleet/tasks/run_state.ts";
 import type { FleetView } from "../devices/fleet_view.ts";
 import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";

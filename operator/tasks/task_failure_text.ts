@@ -6,7 +6,7 @@
 import { FLEET_SIZE_MAX, NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
 import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
 import type { TaskRunReason, TaskRunSpec } from "../../contracts/task_run.ts";
-import type { LeftOutDevice, RunTargets } from "../../fleet/tasks/task_targets.ts";
+import type { LeftOutDevice, RunTargets } from "../../fleet/tasks/targets.ts";
 
 /**
  * Names some things, the first ones where they are many.

@@ -10,20 +10,28 @@
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEADLINE_SETTLE_MS, LOST_RACE_PAUSE_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun, type TaskRunPhase, type TaskRunReason } from "../../contracts/task_run.ts";
-import { decideRun, type RunDecision, type Wave, type WaveCounts } from "../../fleet/tasks/task_decision.ts";
-import { someNames } from "./task_failure_text.ts";
-import type { TaskPlan } from "../../fleet/tasks/task_plan_documents.ts";
-import { nextRunStatus, runDeadlineMs, runningReason, type RunStatusFacts } from "../../fleet/tasks/task_run_status.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import {
+  decideRun,
+  nextRunStatus,
+  runDeadlineMs,
+  type RunDecision,
+  runningReason,
+  type RunStatusFacts,
+  type Wave,
+  type WaveCounts,
+} from "../../fleet/tasks/run_state.ts";
 import { OBSERVED } from "../runtime/observer.ts";
 import { writeStatus } from "../runtime/status_write.ts";
 import type { WriteThrottle } from "../runtime/write_throttle.ts";
 import { firstOf, soonest } from "./bounded_steps.ts";
 import type { EndedRuns } from "./ended_runs.ts";
 import { releaseWave } from "./intent_release.ts";
-import { errorLine, RunProgress } from "./run_progress.ts";
 import { RunPlans } from "./run_plans.ts";
+import { errorLine, RunProgress } from "./run_progress.ts";
 import { RunStatuses } from "./run_statuses.ts";
 import { GROUPS_UNKNOWN, type TaskContext } from "./task_context.ts";
+import { someNames } from "./task_failure_text.ts";
 
 const NO_DEVICES: WaveCounts = { targets: 0, released: 0, succeeded: 0, failed: 0 };
 

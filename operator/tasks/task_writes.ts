@@ -11,12 +11,11 @@ import {
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
 } from "../../contracts/system_upgrade.ts";
-import type { TaskHistoryRecord, TaskPlanManifest } from "../../contracts/task_plan.ts";
-import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
-import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
-import type { PlanChunkDocument, PlanDocuments } from "../../fleet/tasks/task_plan_documents.ts";
-import { OBSERVED, type Observer } from "../runtime/observer.ts";
+import type { TaskHistoryRecord, TaskPlanManifest, TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
 import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
+import type { PlanChunkDocument, PlanDocuments } from "../../fleet/tasks/plan.ts";
+import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
+import { OBSERVED, type Observer } from "../runtime/observer.ts";
 
 /** Writes of tasks. Each may be repeated after a crash or an unknown outcome; `observed` means that nothing was written. */
 export interface TaskWrites {

@@ -4,17 +4,20 @@ import { readLastDrain } from "../../agent/last_drain_file.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { deploymentStatus } from "../../contracts/deployment_status.ts";
-import { desiredDeployment, desiredGeneration, GENERATION_TOKEN } from "../../contracts/desired_state.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceGroups } from "../../contracts/device_groups.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
+import {
+  deploymentStatus,
+  desiredDeployment,
+  desiredGeneration,
+  GENERATION_TOKEN,
+} from "../../contracts/fleet_deployment.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_plan.ts";
+import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_run.ts";
+import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
 import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
 import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";

@@ -5,7 +5,7 @@
  */
 import { BUCKETS, deploymentStatusFilter } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../contracts/deployment_status.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";

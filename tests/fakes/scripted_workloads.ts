@@ -6,7 +6,7 @@
  */
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
-import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployment_status.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 

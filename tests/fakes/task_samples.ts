@@ -5,7 +5,7 @@
  */
 import { API_VERSION } from "../../contracts/resource.ts";
 import type { TaskRun, TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
-import type { WaveCounts } from "../../fleet/tasks/task_decision.ts";
+import type { WaveCounts } from "../../fleet/tasks/run_state.ts";
 
 /** UID of the run of most tests. */
 export const RUN_ID = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";

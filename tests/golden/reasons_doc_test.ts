@@ -4,12 +4,12 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { DEPLOYMENT_REASONS } from "../../contracts/deployment_status.ts";
+import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
 import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
 import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
 import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
-import { RUN_STEPS } from "../../fleet/tasks/task_run_status.ts";
+import { RUN_STEPS } from "../../fleet/tasks/run_state.ts";
 import { UPDATER_FAILURES } from "../../updater/system_upgrade/failure_class.ts";
 import { readWirePages } from "./wire_pages.ts";
 
@@ -49,7 +49,7 @@ Deno.test("docs/wire/ lists every condition with its reasons", async () => {
       "fleet/accepted_condition",
       "fleet/releases/release_status",
       "fleet/deployments/deployment_status",
-      "fleet/tasks/task_run_status",
+      "fleet/tasks/run_state",
       "operator/devices/device_plan",
     ].map((name) => Deno.readTextFile(new URL(`${name}.ts`, ROOT))),
   );

@@ -5,7 +5,7 @@
  */
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
-import { candidateIdentity, releaseIdentity } from "../../contracts/release_identity.ts";
+import { candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
 
 const url = "https://artifacts.example/fleet-agent-v1.4.0-x86_64";
 const sha256 = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";

@@ -6,29 +6,46 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { agentReleaseSpec, agentReleaseStatus } from "../../contracts/agent_release.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus, UPGRADE_PHASES } from "../../contracts/agent_upgrade.ts";
+import {
+  agentUpgradeAttempt,
+  agentUpgradeStatus,
+  selfTestReport,
+  UPGRADE_PHASES,
+} from "../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { type Decoder, isOptional, structureOf } from "../../contracts/codec.ts";
-import { CONTAINER_STATES, DEPLOYMENT_PHASES, deploymentStatus } from "../../contracts/deployment_status.ts";
-import { desiredDeployment, desiredEntry, desiredGeneration } from "../../contracts/desired_state.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceGroups } from "../../contracts/device_groups.ts";
-import { devicePermissions } from "../../contracts/device_permissions.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
 import { deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
-import { fleetDeploymentSpec, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import {
+  CONTAINER_STATES,
+  DEPLOYMENT_PHASES,
+  deploymentStatus,
+  desiredDeployment,
+  desiredEntry,
+  desiredGeneration,
+  fleetDeploymentSpec,
+  fleetDeploymentStatus,
+} from "../../contracts/fleet_deployment.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { condition, storedMetadata } from "../../contracts/resource.ts";
-import { selfTestReport } from "../../contracts/self_test_report.ts";
+import { devicePermissions } from "../../contracts/subjects.ts";
 import {
   SYSTEM_UPGRADE_PHASES,
   SYSTEM_UPGRADE_REASONS,
   systemUpgradeAttempt,
   systemUpgradeStatus,
 } from "../../contracts/system_upgrade.ts";
-import { taskHistoryRecord, taskLeftOut, taskPlanChunk, taskPlanManifest } from "../../contracts/task_plan.ts";
-import { TASK_RUN_REASONS, taskRunSpec, taskRunStatus } from "../../contracts/task_run.ts";
+import {
+  TASK_RUN_REASONS,
+  taskHistoryRecord,
+  taskLeftOut,
+  taskPlanChunk,
+  taskPlanManifest,
+  taskRunSpec,
+  taskRunStatus,
+} from "../../contracts/task_run.ts";
 import {
   attemptOutcome,
   DURABLE_PHASES,

@@ -5,14 +5,18 @@
  * @module
  */
 import { agentReleaseSpec, agentReleaseStatus } from "../../contracts/agent_release.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus, selfTestReport } from "../../contracts/agent_upgrade.ts";
 import { type Decoder, object, oneOf, optional } from "../../contracts/codec.ts";
-import { deploymentStatus } from "../../contracts/deployment_status.ts";
-import { desiredDeployment, desiredEntry, desiredGeneration } from "../../contracts/desired_state.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceGroups } from "../../contracts/device_groups.ts";
+import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
 import { deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
-import { fleetDeploymentSpec, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import {
+  deploymentStatus,
+  desiredDeployment,
+  desiredEntry,
+  desiredGeneration,
+  fleetDeploymentSpec,
+  fleetDeploymentStatus,
+} from "../../contracts/fleet_deployment.ts";
 import {
   ATTEMPT_MAX_BYTES,
   DEPLOYMENT_STATUS_MAX_BYTES,
@@ -29,10 +33,15 @@ import {
   TASK_PLAN_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resource.ts";
-import { selfTestReport } from "../../contracts/self_test_report.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { taskHistoryRecord, taskLeftOut, taskPlanChunk, taskPlanManifest } from "../../contracts/task_plan.ts";
-import { taskRunSpec, taskRunStatus } from "../../contracts/task_run.ts";
+import {
+  taskHistoryRecord,
+  taskLeftOut,
+  taskPlanChunk,
+  taskPlanManifest,
+  taskRunSpec,
+  taskRunStatus,
+} from "../../contracts/task_run.ts";
 import { updaterRequest, updaterResponse } from "../../contracts/updater_protocol.ts";
 import { deployment, deploymentFailed, desiredWeb } from "./deployment_documents.ts";
 import { beat, capabilities, device, info, minimalReleaseSpec, release, uid } from "./fleet_documents.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { deviceAccount, devicePermissions, type SubjectPermissions } from "../../contracts/device_permissions.ts";
+import { deviceAccount, devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
 
 /** One user of a server. Without permissions it may do everything in its account. */
 export interface ServerUser {
@@ -41,7 +41,7 @@ export interface FleetUsers {
 }
 
 /**
- * The two accounts of a fleet, as `contracts/device_permissions.ts` wants them: buckets and operators in one, devices
+ * The two accounts of a fleet, as `contracts/subjects.ts` wants them: buckets and operators in one, devices
  * in the other, each with its own permissions.
  *
  * @param users Who may connect

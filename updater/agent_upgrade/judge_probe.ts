@@ -17,7 +17,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { type Architecture, bounded } from "../../contracts/formats.ts";
 import { PROBE_OUTPUT_MAX_BYTES, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/readiness.ts";
-import { type SelfTestCheck, type SelfTestReport, selfTestReport } from "../../contracts/self_test_report.ts";
+import { type SelfTestCheck, type SelfTestReport, selfTestReport } from "../../contracts/agent_upgrade.ts";
 import { lastLines, type RunOutcome } from "../services/run_bounded.ts";
 import type { ProbeOutcome } from "./ports.ts";
 import { boundedPostMortem } from "./post_mortem.ts";

@@ -1,10 +1,9 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { postMortem, type SelfTestCheck } from "../../contracts/agent_upgrade.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
-import { postMortem } from "../../contracts/agent_upgrade.ts";
 import { POST_MORTEM_MAX_BYTES, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
-import type { SelfTestCheck } from "../../contracts/self_test_report.ts";
-import { judgeProbe } from "./judge_probe.ts";
 import type { RunOutcome } from "../services/run_bounded.ts";
+import { judgeProbe } from "./judge_probe.ts";
 
 const TARGET = { version: "2.0.0", arch: "x86_64" } as const;
 const OK: SelfTestCheck = { name: "config", result: "ok", durationMs: 1 };

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertFalse, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
-import { selfTestReport } from "../../../contracts/self_test_report.ts";
+import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../fakes/agent_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { brokerConfig, DEVICE_PASSWORD, ProcessFixture } from "./agent_process.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { headers } from "@nats-io/nats-core/internal";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { devicePermissions } from "../../../contracts/device_permissions.ts";
+import { devicePermissions } from "../../../contracts/subjects.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";

@@ -5,11 +5,16 @@
  */
 import { BUCKETS, runFilter, runKey, splitSystemUpgradeKey } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../../contracts/task_plan.ts";
-import type { TaskRun, TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
+import {
+  type TaskHistoryRecord,
+  taskHistoryRecord,
+  type TaskRun,
+  type TaskRunSpec,
+  type TaskRunStatus,
+} from "../../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
 import { ScriptedSystem, type SystemScript } from "../../fakes/scripted_system.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import type { OperatorWorld } from "./operator_world.ts";
 

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
-import { planDocuments } from "../../../fleet/tasks/task_plan_documents.ts";
+import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { FleetView } from "../../../operator/devices/fleet_view.ts";
 import { WriteThrottle } from "../../../operator/runtime/write_throttle.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

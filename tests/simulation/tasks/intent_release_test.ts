@@ -5,7 +5,7 @@ import { RELEASE_BATCH } from "../../../contracts/limits.ts";
 import type { TaskRun } from "../../../contracts/task_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
-import { planDocuments } from "../../../fleet/tasks/task_plan_documents.ts";
+import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { FleetView } from "../../../operator/devices/fleet_view.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { IntentIndex } from "../../../operator/tasks/intent_index.ts";

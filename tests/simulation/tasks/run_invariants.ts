@@ -9,21 +9,19 @@ import { deviceInfo } from "../../../contracts/device.ts";
 import { RESOURCE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { APT_FULL_UPGRADE_V1, systemUpgradeAttempt, systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
 import {
+  CANARY_LABEL,
+  CANARY_VALUE,
+  isTerminalRun,
   type TaskPlanChunk,
   taskPlanChunk,
   type TaskPlanManifest,
   taskPlanManifest,
-} from "../../../contracts/task_plan.ts";
-import {
-  CANARY_LABEL,
-  CANARY_VALUE,
-  isTerminalRun,
   type TaskRun,
   type TaskRunStatus,
 } from "../../../contracts/task_run.ts";
-import type { BusEntry } from "../../../lib/bus/port.ts";
-import { planDocuments } from "../../../fleet/tasks/task_plan_documents.ts";
 import { decodeDocument } from "../../../fleet/stores/resource_document.ts";
+import { planDocuments } from "../../../fleet/tasks/plan.ts";
+import type { BusEntry } from "../../../lib/bus/port.ts";
 import { assert, assertEquals } from "../../assert/mod.ts";
 import type { MemoryBroker } from "../../fakes/memory_bus.ts";
 import { taskRun } from "../../fakes/task_samples.ts";

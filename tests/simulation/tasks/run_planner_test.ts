@@ -7,7 +7,7 @@ import { holdDocument } from "../../../operator/devices/bus_documents.ts";
 import { FleetView } from "../../../operator/devices/fleet_view.ts";
 import { Interner } from "../../../operator/runtime/interner.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { loadLeftOut, loadPlan } from "../../../fleet/tasks/load_plan.ts";
+import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { planRun } from "../../../operator/tasks/run_planner.ts";
 import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";

@@ -9,7 +9,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, runKey, splitSystemUpgradeKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { isTerminalSystemPhase, type SystemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
-import { taskHistoryRecord } from "../../../contracts/task_plan.ts";
+import { taskHistoryRecord } from "../../../contracts/task_run.ts";
 import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FakeClock, settle } from "../../fakes/fake_clock.ts";

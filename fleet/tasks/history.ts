@@ -3,10 +3,13 @@
  *
  * @module
  */
-import { TASK_PLAN_SCHEMA, type TaskHistoryRecord, type TaskPlanManifest } from "../../contracts/task_plan.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import type { WaveCounts } from "./task_decision.ts";
-import { runDeadlineMs } from "./task_run_status.ts";
+import {
+  TASK_PLAN_SCHEMA,
+  type TaskHistoryRecord,
+  type TaskPlanManifest,
+  type TaskRun,
+} from "../../contracts/task_run.ts";
+import { runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
 /** Members of a record that count what came after the end: nothing yet. */
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { runId, systemFailed, systemSucceeded } from "../../tests/golden/task_documents.ts";
-import { judgeResult } from "./task_result.ts";
+import { judgeResult } from "./system_upgrade.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });

@@ -4,20 +4,24 @@
  *
  * @module
  */
-import { planChunkKey } from "../../contracts/buckets.ts";
+import { BUCKETS, documentMaxBytes, leftOutKey, planChunkKey, runKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
+import { PLAN_CHUNKS_AT_ONCE, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
 import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
 import {
   TASK_PLAN_SCHEMA,
+  type TaskLeftOut,
+  taskLeftOut,
   type TaskPlanChunk,
   taskPlanChunk,
   type TaskPlanManifest,
-} from "../../contracts/task_plan.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
-import type { RunTargets } from "./task_targets.ts";
+  taskPlanManifest,
+  type TaskRun,
+} from "../../contracts/task_run.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { LeftOutDevice, RunTargets } from "./targets.ts";
 
 /** A frozen plan. */
 export interface TaskPlan {
@@ -155,4 +159,135 @@ export class PlanReader {
 /** The error of a plan that cannot be read back whole. */
 export function planLost(why: string): FleetError {
   return new FleetError(`Cannot read the frozen plan: ${why}`, { code: "E_TASK_PLAN_LOST", failureClass: "internal" });
+}
+
+/** Whose devices were left out. */
+export interface LeftOutList {
+  readonly runId: string;
+  /** The planner's own. */
+  readonly nonce: string;
+  /** Whether a manifest will tell the nonce; a run that fails while it is planned has none. */
+  readonly isPlanned: boolean;
+}
+
+/**
+ * Makes the documents about left out devices, the first one last: who finds it finds all.
+ *
+ * @param list Whose they are
+ * @param devices The devices, in order
+ */
+export function leftOutDocuments(
+  { isPlanned, nonce, runId }: LeftOutList,
+  devices: readonly LeftOutDevice[],
+): PlanChunkDocument[] {
+  const parts = [...Map.groupBy(devices, ({ reason }) => reason)].flatMap(([reason, alike]) => {
+    const slices = Math.ceil(alike.length / TASK_PLAN_CHUNK_DEVICES_MAX);
+    return Array.from({ length: slices }, (_, slice) => {
+      const from = slice * TASK_PLAN_CHUNK_DEVICES_MAX;
+      return { reason, some: alike.slice(from, from + TASK_PLAN_CHUNK_DEVICES_MAX) };
+    });
+  });
+  return parts.map(({ reason, some }, index): PlanChunkDocument => {
+    const document: TaskLeftOut = {
+      schema: TASK_PLAN_SCHEMA,
+      runId,
+      nonce,
+      index,
+      documents: parts.length,
+      reason,
+      canaries: some.filter(({ isCanary }) => isCanary).map(({ id }) => id),
+      others: some.filter(({ isCanary }) => !isCanary).map(({ id }) => id),
+    };
+    const key = leftOutKey(runId, index > 0 || isPlanned ? nonce : null, index);
+    return { key, bytes: new TextEncoder().encode(JSON.stringify(document)) };
+  }).reverse();
+}
+
+/**
+ * The devices of such a document.
+ *
+ * @param document The document
+ */
+export function leftOutDevices({ canaries, others, reason }: TaskLeftOut): LeftOutDevice[] {
+  return [
+    ...canaries.map((id) => ({ id, isCanary: true, reason })),
+    ...others.map((id) => ({ id, isCanary: false, reason })),
+  ];
+}
+
+/**
+ * Reads the manifest of a run; null when there is none.
+ *
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when it cannot be read; as the bucket does
+ */
+export async function loadManifest(plans: KvBucket, runId: string): Promise<TaskPlanManifest | null> {
+  const entry = await plans.get(runKey(runId));
+  if (entry === null) return null;
+  try {
+    const manifest = decodeBytes(taskPlanManifest, entry.value, documentMaxBytes(BUCKETS.taskPlan));
+    if (manifest.runId === runId) return manifest;
+    throw planLost("the manifest is of another run");
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    throw planLost(`the manifest: ${error.message}`);
+  }
+}
+
+/**
+ * Reads the plan of a run; null when there is none.
+ *
+ * @param plans The bucket `task-plan`
+ * @param runId UID of the run
+ * @param share Makes equal ids one text in memory
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when it cannot be read back whole; as the bucket does
+ */
+export async function loadPlan(
+  plans: KvBucket,
+  runId: string,
+  share?: (deviceId: string) => string,
+): Promise<TaskPlan | null> {
+  const manifest = await loadManifest(plans, runId);
+  if (manifest === null) return null;
+  const reader = new PlanReader(manifest);
+  const { keys } = reader;
+  for (let from = 0; from < keys.length; from += PLAN_CHUNKS_AT_ONCE) {
+    const entries = await Promise.all(keys.slice(from, from + PLAN_CHUNKS_AT_ONCE).map((key) => plans.get(key)));
+    for (const entry of entries) reader.add(entry?.value ?? null, share);
+  }
+  return reader.plan();
+}
+
+/**
+ * Reads the devices that a run has left out; null when nobody wrote them down, as operators did before there was a list.
+ *
+ * @param plans The bucket `task-plan`
+ * @param runId UID of the run
+ * @param manifest Its frozen plan; null for a run that has failed while it was planned
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when they cannot be read back whole; as the bucket does
+ */
+export async function loadLeftOut(
+  plans: KvBucket,
+  runId: string,
+  manifest: Pick<TaskPlanManifest, "nonce"> | null,
+): Promise<LeftOutDevice[] | null> {
+  const first = await readLeftOut(plans, leftOutKey(runId, manifest?.nonce ?? null, 0));
+  if (first === null) return null;
+  const found = leftOutDevices(first);
+  for (let index = 1; index < first.documents; index++) {
+    const next = await readLeftOut(plans, leftOutKey(runId, first.nonce, index));
+    if (next === null) throw planLost(`list ${index} of the devices that were left out is gone`);
+    for (const device of leftOutDevices(next)) found.push(device);
+  }
+  return found;
+}
+
+async function readLeftOut(plans: KvBucket, key: string): Promise<TaskLeftOut | null> {
+  const entry = await plans.get(key);
+  if (entry === null) return null;
+  try {
+    return decodeBytes(taskLeftOut, entry.value, documentMaxBytes(BUCKETS.taskPlan));
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    throw planLost(`the devices that were left out: ${error.message}`);
+  }
 }

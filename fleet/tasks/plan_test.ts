@@ -1,9 +1,19 @@
 import { assert, assertEquals, assertLessOrEqual, assertThrows } from "@std/assert";
+import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
-import { taskPlanManifest } from "../../contracts/task_plan.ts";
+import { taskLeftOut, taskPlanManifest } from "../../contracts/task_run.ts";
 import { taskRun } from "../../tests/fakes/task_samples.ts";
-import { type PlanDocuments, planDocuments, PlanReader, type TaskPlan } from "./task_plan_documents.ts";
+import { runId } from "../../tests/golden/task_documents.ts";
+import {
+  leftOutDevices,
+  leftOutDocuments,
+  type PlanDocuments,
+  planDocuments,
+  PlanReader,
+  type TaskPlan,
+} from "./plan.ts";
+import type { LeftOutDevice } from "./targets.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
@@ -92,4 +102,30 @@ pure("ids are shared with what is in memory already", () => {
     return shared.get(id) ?? id;
   });
   assertEquals([asked, reader.plan().others], [["d1", "d2"], ["d1", "d2"]]);
+});
+
+function devices(count: number, reason: string, from = 0): LeftOutDevice[] {
+  return Array.from({ length: count }, (_, index) => ({ id: `d${from + index}`, isCanary: index % 2 === 0, reason }));
+}
+
+Deno.test({
+  name: "leftOutDocuments(): every device in a document of its reason, and the first document last",
+  permissions: "none",
+  fn() {
+    const old = devices(TASK_PLAN_CHUNK_DEVICES_MAX + 1, "UpdaterTooOld");
+    const all = [...old, ...devices(1, "NoDeviceInfo", 5_000)];
+    for (const isPlanned of [true, false]) {
+      const documents = leftOutDocuments({ runId, nonce: NONCE, isPlanned }, all);
+      assertEquals(documents.map(({ key }) => key), [
+        `${runId}.${NONCE}.left-out.2`,
+        `${runId}.${NONCE}.left-out.1`,
+        isPlanned ? `${runId}.${NONCE}.left-out.0` : `${runId}.left-out`,
+      ]);
+      const read = documents.toReversed().map(({ bytes }) => decodeBytes(taskLeftOut, bytes, TASK_PLAN_MAX_BYTES));
+      assertEquals(read.map(({ documents, index }) => [index, documents]), [[0, 3], [1, 3], [2, 3]]);
+      const byId = (a: LeftOutDevice, b: LeftOutDevice) => a.id < b.id ? -1 : 1;
+      assertEquals(read.flatMap(leftOutDevices).sort(byId), all.toSorted(byId));
+    }
+    assertEquals(leftOutDocuments({ runId, nonce: NONCE, isPlanned: true }, []), []);
+  },
 });

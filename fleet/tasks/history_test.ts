@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_plan.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
 import { planManifest } from "../../tests/golden/task_documents.ts";
 import { taskRun, waveCounts } from "../../tests/fakes/task_samples.ts";
-import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./task_history.ts";
-import { nextRunStatus } from "./task_run_status.ts";
+import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./history.ts";
+import { nextRunStatus } from "./run_state.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
