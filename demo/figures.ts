@@ -4,7 +4,7 @@
  * @module
  */
 import type { AgentUpgradeStatus, UpgradePhase } from "../contracts/agent_upgrade.ts";
-import { byteSize } from "../fleetctl/render/byte_size.ts";
+import { byteSize } from "../fleet/display/format.ts";
 
 /** Median and maximum of some times, in ms. */
 export interface Spread {

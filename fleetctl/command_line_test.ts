@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { parseCommandLine } from "./command_line.ts";
-import { EXIT_MEANINGS } from "./exit_code.ts";
+import { EXIT_MEANINGS } from "./errors.ts";
 import type { Invocation } from "./invocation.ts";
 import { namesOfKind } from "./kind_terms.ts";
 import { FLEETCTL_KINDS } from "./manifest/manifest_input.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { EXIT_MEANINGS } from "./exit_code.ts";
+import { EXIT_MEANINGS } from "./errors.ts";
 
 /** Text above the commands. */
 export const DESCRIPTION = `Drives a fleet of devices through its resources in NATS.

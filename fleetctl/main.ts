@@ -9,7 +9,7 @@ import { openFleet } from "./connection/open_fleet.ts";
 import { resolveConnection } from "./connection/resolve_connection.ts";
 import { listInputs, readInput } from "./read_input.ts";
 import { runFleetctl } from "./run_fleetctl.ts";
-import { processTerminal } from "./terminal.ts";
+import { processTerminal } from "./render/terminal.ts";
 
 const environment = (name: string) => Deno.env.get(name);
 

@@ -6,8 +6,9 @@
 import { isFleetError } from "../contracts/errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../contracts/limits.ts";
 import type { ResourceKind } from "../contracts/resource.ts";
-import { printable } from "../lib/printable.ts";
+import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
+import { printable } from "../lib/printable.ts";
 import type { ArtifactInvocation } from "./artifacts/artifact_invocation.ts";
 import { parseCommandLine } from "./command_line.ts";
 import { applyCommand, ManifestError, readManifests } from "./commands/apply_command.ts";
@@ -26,14 +27,11 @@ import { taskHistoryCommand } from "./commands/task_history_command.ts";
 import { taskRunCommand } from "./commands/task_run_command.ts";
 import { watchCommand } from "./commands/watch_command.ts";
 import type { ConnectionSettings } from "./connection/connection_settings.ts";
-import { EXIT, type ExitCode } from "./exit_code.ts";
-import { explainError } from "./explain_error.ts";
-import type { FleetAccess } from "./fleet_access.ts";
+import { EXIT, type ExitCode, explainError } from "./errors.ts";
 import type { ConnectionFlags, FleetInvocation, Invocation } from "./invocation.ts";
 import type { PlacedInput } from "./manifest/read_manifest.ts";
-import { withProgress } from "./progress.ts";
-import { resourceName } from "./render/resource_list.ts";
-import type { Terminal } from "./terminal.ts";
+import { resourceName } from "./render/output.ts";
+import { type Terminal, withProgress } from "./render/terminal.ts";
 
 /** Told of each stored resource that cannot be read. */
 export type OnMalformed = (kind: ResourceKind, name: string, problem: string) => void;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Paint } from "../../fleetctl/render/paint.ts";
+import type { Paint } from "../../fleetctl/render/terminal.ts";
 import { type Column, renderTable } from "../../fleetctl/render/table.ts";
 import type { DeviceRow } from "./device_news.ts";
 

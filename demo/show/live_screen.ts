@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { ansiPaint } from "../../fleetctl/render/paint.ts";
+import { ansiPaint } from "../../fleetctl/render/terminal.ts";
 import { seconds } from "../figures.ts";
 import type { DeviceRow } from "./device_news.ts";
 import { frameLines } from "./live_frame.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { plainPaint } from "../../fleetctl/render/paint.ts";
+import { plainPaint } from "../../fleetctl/render/terminal.ts";
 import { changeLine, type DeviceChange, type DeviceRow } from "./device_news.ts";
 import { seconds } from "../figures.ts";
 import { ACTIVITY_AFTER_MS, type Screen, type Sink } from "./screen.ts";

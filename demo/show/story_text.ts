@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Paint } from "../../fleetctl/render/paint.ts";
+import type { Paint } from "../../fleetctl/render/terminal.ts";
 import { wrapText } from "./wrap_text.ts";
 
 /** The text of a story as it grows: it knows what was told last, so that parts are apart by one empty line. */

@@ -7,7 +7,7 @@
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { CommandContext } from "../commands/command_context.ts";
-import { withProgress } from "../progress.ts";
+import { withProgress } from "../render/terminal.ts";
 import type { FleetctlKind } from "../manifest/manifest_input.ts";
 import { type FleetImpact, fleetImpact, type FleetState } from "./fleet_impact.ts";
 import { impactText } from "./render_apply.ts";

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FIELD_CHANGE_MAX_CHARS } from "../../contracts/limits.ts";
-import { plainPaint } from "../render/paint.ts";
+import { plainPaint } from "../render/terminal.ts";
 import type { FleetImpact } from "./fleet_impact.ts";
 import { renderPreview, renderProblems } from "./render_apply.ts";
 

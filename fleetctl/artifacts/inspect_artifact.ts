@@ -21,12 +21,12 @@ import {
   ociTargetName,
   parseOciReference,
 } from "../../contracts/oci_reference.ts";
+import { byteSize } from "../../fleet/display/format.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
 import { type FetchOptions, openFetchRun, repeated } from "../../lib/http/fetch_run.ts";
 import { type RegistryDocument, RegistrySession } from "../../lib/oci/registry_session.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
-import type { Report } from "../progress.ts";
-import { byteSize } from "../render/byte_size.ts";
+import type { Report } from "../render/terminal.ts";
 import { artifactKind } from "./artifact_kind.ts";
 
 /** One agent as a device of its architecture would find it. */

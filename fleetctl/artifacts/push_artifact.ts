@@ -10,8 +10,8 @@ import { type OciReference, ociReferenceText, ociTargetName } from "../../contra
 import { fetchError } from "../../lib/http/fetch_error.ts";
 import { type FetchOptions, openFetchRun, repeated } from "../../lib/http/fetch_run.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
-import type { Report } from "../progress.ts";
-import { byteSize } from "../render/byte_size.ts";
+import type { Report } from "../render/terminal.ts";
+import { byteSize } from "../../fleet/display/format.ts";
 import { Uploader } from "./push_blob.ts";
 import type { PushPlan } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { yamlText } from "../render/yaml_text.ts";
+import { yamlText } from "../render/output.ts";
 
 /**
  * YAML to copy into a release.

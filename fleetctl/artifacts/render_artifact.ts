@@ -5,8 +5,8 @@
  */
 import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
 import { printable } from "../../lib/printable.ts";
-import { type Field, renderFields } from "../render/fields.ts";
-import { byteSize } from "../render/byte_size.ts";
+import { type Field, renderFields } from "../render/description.ts";
+import { byteSize } from "../../fleet/display/format.ts";
 import { type Column, type Layout, renderTable } from "../render/table.ts";
 import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { OCI_INDEX_TYPE } from "../../contracts/oci_artifact.ts";
 import { assertGolden } from "../../tests/golden/golden.ts";
-import { plainPaint } from "../render/paint.ts";
+import { plainPaint } from "../render/terminal.ts";
 import type { Inspection } from "./inspect_artifact.ts";
 import { pushPlan } from "./push_plan.ts";
 import { inspectionProblem, releaseArtifacts, renderInspection, renderPushed } from "./render_artifact.ts";

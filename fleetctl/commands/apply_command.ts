@@ -9,12 +9,12 @@ import { applyInput, type ApplyResult } from "../apply/apply_inputs.ts";
 import { previewApply } from "../apply/preview_apply.ts";
 import { newBinaries, refuseRebuiltVersions } from "../apply/rebuilt_version.ts";
 import { renderPreview, renderProblems, resultLine } from "../apply/render_apply.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
 import type { ManifestInput } from "../manifest/manifest_input.ts";
 import { type PlacedInput, type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
-import { withProgress } from "../progress.ts";
-import { resourceName } from "../render/resource_list.ts";
+import { withProgress } from "../render/terminal.ts";
+import { resourceName } from "../render/output.ts";
 import { confirmRuns } from "../tasks/confirm_runs.ts";
 import { type CommandContext, note } from "./command_context.ts";
 

@@ -10,8 +10,8 @@ import { inspectArtifact } from "../artifacts/inspect_artifact.ts";
 import { fetchOptions } from "../artifacts/push_artifact.ts";
 import { registryAccess } from "../artifacts/registry_access.ts";
 import { inspectionProblem, releaseArtifacts, renderInspection } from "../artifacts/render_artifact.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
-import { withProgress } from "../progress.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { withProgress } from "../render/terminal.ts";
 import type { ArtifactContext } from "./artifact_push_command.ts";
 import { note } from "./command_context.ts";
 

@@ -14,9 +14,8 @@ import { readPushFile } from "../artifacts/read_push_file.ts";
 import { registryAccess } from "../artifacts/registry_access.ts";
 import { type Pushed, renderPushed } from "../artifacts/render_artifact.ts";
 import type { Environment } from "../connection/connection_settings.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
-import { withProgress } from "../progress.ts";
-import type { Terminal } from "../terminal.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { type Terminal, withProgress } from "../render/terminal.ts";
 
 /** What the commands about artifacts work with. */
 export interface ArtifactContext {

@@ -5,10 +5,10 @@
  */
 import { mayChange } from "../apply/confirm_change.ts";
 import type { FleetState } from "../apply/fleet_impact.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation, ReleaseChange } from "../invocation.ts";
 import { type ChangedRelease, changedRelease, changeRelease } from "../releases/change_release.ts";
-import { resourceName } from "../render/resource_list.ts";
+import { resourceName } from "../render/output.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { missingText } from "./find_resources.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { printable } from "../../lib/printable.ts";
-import type { FleetAccess } from "../fleet_access.ts";
-import type { Terminal } from "../terminal.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { Terminal } from "../render/terminal.ts";
 
 /** A fleet and a terminal. */
 export interface CommandContext {

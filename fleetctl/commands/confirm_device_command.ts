@@ -5,9 +5,9 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
-import { resourceName } from "../render/resource_list.ts";
+import { resourceName } from "../render/output.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { missingText } from "./find_resources.ts";
 

@@ -9,9 +9,9 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceStore, StoreDelete } from "../../fleet/stores/port.ts";
 import { mayChange, withoutResources } from "../apply/confirm_change.ts";
 import { writeOnce } from "../apply/write_once.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
-import { resourceName } from "../render/resource_list.ts";
+import { resourceName } from "../render/output.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { missingText } from "./find_resources.ts";
 

@@ -4,16 +4,15 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { printableJson } from "../../lib/printable.ts";
 import { type DeploymentTargetState, deploymentTargetState } from "../../fleet/deployments/deployment_target.ts";
+import type { DeploymentOnDevice } from "../../fleet/fleet_access.ts";
+import { printableJson } from "../../lib/printable.ts";
 import { deploymentTargetColumns, type DeploymentTargetRow } from "../deployments/deployment_target_table.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
-import type { DeploymentOnDevice } from "../fleet_access.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { DeploymentPhaseName, Invocation, Selector } from "../invocation.ts";
-import { withProgress } from "../progress.ts";
-import { resourceNames } from "../render/resource_list.ts";
+import { resourceNames, yamlText } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
-import { yamlText } from "../render/yaml_text.ts";
+import { withProgress } from "../render/terminal.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { isSelected, missingText } from "./find_resources.ts";
 import { deviceRows } from "./get_command.ts";

@@ -8,10 +8,10 @@ import { deploymentDescription, renderDeployment } from "../deployments/describe
 import { deviceDescription, renderDevice } from "../devices/describe_device.ts";
 import { OPERATOR_SILENT, withHeartbeatLiveness } from "../devices/device_state.ts";
 import { viewDevice } from "../devices/device_view.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
 import { releaseDescription, renderRelease } from "../releases/describe_release.ts";
-import { yamlText } from "../render/yaml_text.ts";
+import { yamlText } from "../render/output.ts";
 import { renderTask, taskDescription } from "../tasks/describe_task.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { missingText } from "./find_resources.ts";

@@ -6,7 +6,7 @@
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
 import type { Selector } from "../invocation.ts";
-import { withProgress } from "../progress.ts";
+import { withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "./command_context.ts";
 import { KIND_TERMS } from "../kind_terms.ts";
 import type { FleetctlKind } from "../manifest/manifest_input.ts";

@@ -4,22 +4,21 @@
  * @module
  */
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../contracts/limits.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { counted } from "../../fleet/display/format.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { deploymentColumns } from "../deployments/deployment_table.ts";
 import { OPERATOR_SILENT, withHeartbeatLiveness } from "../devices/device_state.ts";
 import { deviceColumns, type DeviceRow } from "../devices/device_table.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
 import { KIND_TERMS } from "../kind_terms.ts";
 import type { FleetctlResource } from "../manifest/manifest_input.ts";
-import { withProgress } from "../progress.ts";
 import { releaseColumns } from "../releases/release_table.ts";
-import { counted } from "../render/counted.ts";
-import { resourceNames, resourcesJson, resourcesYaml } from "../render/resource_list.ts";
+import { resourceNames, resourcesJson, resourcesYaml } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
+import { type Terminal, withProgress } from "../render/terminal.ts";
 import { taskColumns } from "../tasks/task_table.ts";
-import type { Terminal } from "../terminal.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { findResources, missingText } from "./find_resources.ts";
 

@@ -6,10 +6,10 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { type TargetState, targetState } from "../../fleet/releases/target_state.ts";
 import { kebab, targetColumns } from "../devices/device_table.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation, Selector, TargetPhase } from "../invocation.ts";
-import { withProgress } from "../progress.ts";
-import { resourceNames, resourcesJson, resourcesYaml } from "../render/resource_list.ts";
+import { withProgress } from "../render/terminal.ts";
+import { resourceNames, resourcesJson, resourcesYaml } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { isSelected, missingText } from "./find_resources.ts";

@@ -5,18 +5,17 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { counted } from "../../fleet/display/format.ts";
+import type { TaskOnDevices, TaskTargetDocuments } from "../../fleet/fleet_access.ts";
 import { lateFromMs } from "../../fleet/tasks/history.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { type LeftOutDevice, type TaskTargetState, taskTargetState } from "../../fleet/tasks/targets.ts";
 import { printableJson } from "../../lib/printable.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
-import type { TaskOnDevices, TaskTargetDocuments } from "../fleet_access.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import { type Invocation, LEFT_OUT, type TaskPhaseName } from "../invocation.ts";
-import { withProgress } from "../progress.ts";
-import { counted } from "../render/counted.ts";
-import { resourceNames } from "../render/resource_list.ts";
+import { resourceNames, yamlText } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
-import { yamlText } from "../render/yaml_text.ts";
+import { withProgress } from "../render/terminal.ts";
 import { taskTargetColumns, type TaskTargetRow } from "../tasks/task_target_table.ts";
 import { type CommandContext, note } from "./command_context.ts";
 import { isSelected, missingText } from "./find_resources.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 import { printableJson } from "../../lib/printable.ts";
-import { EXIT, type ExitCode } from "../exit_code.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation } from "../invocation.ts";
-import { withProgress } from "../progress.ts";
+import { withProgress } from "../render/terminal.ts";
 import { renderTable } from "../render/table.ts";
 import { taskHistoryColumns } from "../tasks/task_history_table.ts";
 import { type CommandContext, note } from "./command_context.ts";

@@ -31,7 +31,7 @@ import type {
   SystemUpgradesOnDevice,
   TaskHistory,
   TaskOnDevices,
-} from "../fleet_access.ts";
+} from "../../fleet/fleet_access.ts";
 import type { ConnectionSettings } from "./connection_settings.ts";
 import { readDeployments } from "./read_deployments.ts";
 import { readReported } from "./read_reported.ts";

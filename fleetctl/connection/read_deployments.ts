@@ -8,7 +8,7 @@ import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contract
 import { DEPLOYMENT_STATUS_MAX_BYTES, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type { DeploymentOnDevice } from "../fleet_access.ts";
+import type { DeploymentOnDevice } from "../../fleet/fleet_access.ts";
 import { readReported } from "./read_reported.ts";
 
 /**

@@ -6,7 +6,7 @@
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import type { Reported } from "../fleet_access.ts";
+import type { Reported } from "../../fleet/fleet_access.ts";
 
 /**
  * Reads a document.

@@ -7,10 +7,10 @@ import { BUCKETS, splitSystemUpgradeKey, systemUpgradeFilter } from "../../contr
 import { isFleetError } from "../../contracts/errors.ts";
 import { SYSTEM_ATTEMPT_MAX_BYTES, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import type { SystemUpgradeOnDevice } from "../../fleet/fleet_access.ts";
+import { loadManifest } from "../../fleet/tasks/plan.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { loadManifest } from "../../fleet/tasks/plan.ts";
-import type { SystemUpgradeOnDevice } from "../fleet_access.ts";
 import { readReported } from "./read_reported.ts";
 
 /**

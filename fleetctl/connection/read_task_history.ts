@@ -7,7 +7,7 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type { TaskHistory } from "../fleet_access.ts";
+import type { TaskHistory } from "../../fleet/fleet_access.ts";
 import { readReported } from "./read_reported.ts";
 
 /**

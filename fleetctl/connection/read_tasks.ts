@@ -7,11 +7,11 @@ import { BUCKETS, runFilter, splitSystemUpgradeKey } from "../../contracts/bucke
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import type { TaskOnDevices, TaskTargetDocuments } from "../../fleet/fleet_access.ts";
 import { loadLeftOut, loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { LeftOutDevice } from "../../fleet/tasks/targets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type { TaskOnDevices, TaskTargetDocuments } from "../fleet_access.ts";
 import { readIntents } from "./read_intents.ts";
 import { readReported } from "./read_reported.ts";
 

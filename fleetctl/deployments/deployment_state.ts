@@ -4,7 +4,7 @@
  * @module
  */
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { Tone } from "../render/paint.ts";
+import type { Tone } from "../render/terminal.ts";
 
 /** States of a deployment, as its table shows them. */
 export type DeploymentState = "New" | "NotAccepted" | "Placing" | "NoTargets" | "Ready" | "Pending" | "Degraded";

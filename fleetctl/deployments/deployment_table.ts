@@ -4,8 +4,8 @@
  * @module
  */
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { ageOf } from "../render/age.ts";
-import type { Tone } from "../render/paint.ts";
+import { ageOf } from "../../fleet/display/format.ts";
+import type { Tone } from "../render/terminal.ts";
 import { type Column, NONE } from "../render/table.ts";
 import { deploymentState, deploymentTone } from "./deployment_state.ts";
 

@@ -7,9 +7,9 @@ import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_de
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DeploymentTargetState } from "../../fleet/deployments/deployment_target.ts";
 import { livenessCell } from "../devices/device_state.ts";
-import type { Reported } from "../fleet_access.ts";
-import { age, ageOf } from "../render/age.ts";
-import type { Tone } from "../render/paint.ts";
+import type { Reported } from "../../fleet/fleet_access.ts";
+import { age, ageOf } from "../../fleet/display/format.ts";
+import type { Tone } from "../render/terminal.ts";
 import { type Cell, type Column, NONE } from "../render/table.ts";
 
 /** A device as a target of a deployment. */

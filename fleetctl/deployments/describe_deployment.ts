@@ -5,14 +5,20 @@
  */
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { instantWithAge } from "../../fleet/display/format.ts";
 import type { Advice } from "../advice.ts";
-import { instantWithAge } from "../render/age.ts";
-import { indented, renderConditions } from "../render/conditions.ts";
-import { type Field, renderAdvice, renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
+import {
+  type Field,
+  indented,
+  type NamedCount,
+  renderAdvice,
+  renderConditions,
+  renderFields,
+  renderTargetCounts,
+} from "../render/description.ts";
 import { labelsText, selectorText } from "../render/selector.ts";
-import { type NamedCount, renderTargetCounts } from "../render/target_counts.ts";
 import { renderTable } from "../render/table.ts";
+import type { Paint } from "../render/terminal.ts";
 import { deploymentAdvice } from "./deployment_advice.ts";
 import { deploymentState, deploymentTone } from "./deployment_state.ts";
 

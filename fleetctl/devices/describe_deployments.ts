@@ -4,12 +4,11 @@
  * @module
  */
 import type { DeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { DeploymentOnDevice, Reported } from "../../fleet/fleet_access.ts";
 import { reportColumns } from "../deployments/deployment_target_table.ts";
-import type { DeploymentOnDevice, Reported } from "../fleet_access.ts";
-import { indented } from "../render/conditions.ts";
-import { renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
+import { indented, renderFields } from "../render/description.ts";
 import { type Cell, renderTable } from "../render/table.ts";
+import type { Paint } from "../render/terminal.ts";
 import { type Described, described } from "./described.ts";
 import type { DeviceView } from "./device_view.ts";
 

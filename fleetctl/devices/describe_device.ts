@@ -5,20 +5,18 @@
  */
 import type { AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { age, byteSize, duration, instantWithAge } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
 import type { Advice } from "../advice.ts";
-import { age, duration, instantWithAge } from "../render/age.ts";
-import { byteSize } from "../render/byte_size.ts";
-import { type Field, renderAdvice, renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
-import { renderConditions } from "../render/conditions.ts";
-import { type Described, described } from "./described.ts";
+import { type Field, renderAdvice, renderConditions, renderFields } from "../render/description.ts";
+import type { Paint } from "../render/terminal.ts";
 import { deploymentDescriptions, type DescribedDeployment, renderDeployments } from "./describe_deployments.ts";
 import {
   type DescribedSystemUpgrade,
   renderSystemUpgrades,
   systemUpgradeDescriptions,
 } from "./describe_system_upgrades.ts";
+import { type Described, described } from "./described.ts";
 import { deviceAdvice } from "./device_advice.ts";
 import { deviceReason, deviceState, livenessCell, phaseTone } from "./device_state.ts";
 import type { DeviceView } from "./device_view.ts";

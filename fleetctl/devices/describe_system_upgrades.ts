@@ -11,14 +11,12 @@ import {
   type SystemUpgradeStatus,
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
+import { age, ageOf, byteSize, duration, instantWithAge } from "../../fleet/display/format.ts";
+import type { SystemUpgradeOnDevice } from "../../fleet/fleet_access.ts";
 import { printable } from "../../lib/printable.ts";
-import type { SystemUpgradeOnDevice } from "../fleet_access.ts";
-import { age, ageOf, duration, instantWithAge } from "../render/age.ts";
-import { byteSize } from "../render/byte_size.ts";
-import { indented } from "../render/conditions.ts";
-import { type Field, renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
+import { type Field, indented, renderFields } from "../render/description.ts";
 import { type Cell, NONE, renderTable } from "../render/table.ts";
+import type { Paint } from "../render/terminal.ts";
 import { type Described, described } from "./described.ts";
 import type { DeviceView } from "./device_view.ts";
 import { phaseText, renderPhases } from "./render_phases.ts";

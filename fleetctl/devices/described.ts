@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Reported } from "../fleet_access.ts";
+import type { Reported } from "../../fleet/fleet_access.ts";
 
 /** A document of the device: with its value, or why there is none. */
 export interface Described {

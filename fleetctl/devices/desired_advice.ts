@@ -6,7 +6,7 @@
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { INTENT_PENDING_WARNING_MS, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
 import type { Advice } from "../advice.ts";
-import { age } from "../render/age.ts";
+import { age } from "../../fleet/display/format.ts";
 import type { DeviceView } from "./device_view.ts";
 
 /**

@@ -13,10 +13,9 @@ import {
   STALE_AFTER_HEARTBEATS,
 } from "../../contracts/limits.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
+import { age, byteSize, duration } from "../../fleet/display/format.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import type { Advice } from "../advice.ts";
-import { age, duration } from "../render/age.ts";
-import { byteSize } from "../render/byte_size.ts";
 import { releaseStepsFor } from "./desired_advice.ts";
 import type { DeviceView } from "./device_view.ts";
 import { systemAdvice } from "./system_advice.ts";

@@ -6,7 +6,7 @@
 import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
 import { overdueLiveness } from "../../fleet/liveness.ts";
-import type { Tone } from "../render/paint.ts";
+import type { Tone } from "../render/terminal.ts";
 import { type Cell, NONE } from "../render/table.ts";
 
 const REASON_TONES: Readonly<Record<string, Tone>> = {

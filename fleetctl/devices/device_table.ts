@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { targetState } from "../../fleet/releases/target_state.ts";
-import { age, ageOf } from "../render/age.ts";
+import { age, ageOf } from "../../fleet/display/format.ts";
 import { type Cell, type Column, NONE } from "../render/table.ts";
 import { deviceReason, deviceState, livenessCell } from "./device_state.ts";
 

@@ -6,7 +6,7 @@
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { DeploymentsOnDevices, FleetAccess, Reported, SystemUpgradesOnDevice } from "../fleet_access.ts";
+import type { DeploymentsOnDevices, FleetAccess, Reported, SystemUpgradesOnDevice } from "../../fleet/fleet_access.ts";
 
 /** A device, and what it reports itself. */
 export interface DeviceView {

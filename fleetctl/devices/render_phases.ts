@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { duration } from "../render/age.ts";
-import { indented } from "../render/conditions.ts";
-import type { Paint, Tone } from "../render/paint.ts";
+import { duration } from "../../fleet/display/format.ts";
+import { indented } from "../render/description.ts";
+import type { Paint, Tone } from "../render/terminal.ts";
 import { renderTable } from "../render/table.ts";
 
 /** A change of phase. */

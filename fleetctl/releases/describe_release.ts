@@ -4,15 +4,20 @@
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
+import { byteSize, instantWithAge } from "../../fleet/display/format.ts";
 import type { Advice } from "../advice.ts";
-import { instantWithAge } from "../render/age.ts";
-import { byteSize } from "../render/byte_size.ts";
-import { indented, renderConditions } from "../render/conditions.ts";
-import { type Field, renderAdvice, renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
+import {
+  type Field,
+  indented,
+  type NamedCount,
+  renderAdvice,
+  renderConditions,
+  renderFields,
+  renderTargetCounts,
+} from "../render/description.ts";
 import { labelsText, selectorText } from "../render/selector.ts";
-import { type NamedCount, renderTargetCounts } from "../render/target_counts.ts";
 import { renderTable } from "../render/table.ts";
+import type { Paint } from "../render/terminal.ts";
 import { releaseAdvice } from "./release_advice.ts";
 import { pendingCount, releaseState, releaseTone } from "./release_state.ts";
 

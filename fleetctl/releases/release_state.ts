@@ -4,7 +4,7 @@
  * @module
  */
 import type { AgentRelease, AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import type { Tone } from "../render/paint.ts";
+import type { Tone } from "../render/terminal.ts";
 
 /** States of a release, as its table shows them. */
 export type ReleaseState =

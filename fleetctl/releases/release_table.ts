@@ -4,7 +4,7 @@
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { ageOf } from "../render/age.ts";
+import { ageOf } from "../../fleet/display/format.ts";
 import { type Column, NONE } from "../render/table.ts";
 import { problemText, releaseState, releaseTone } from "./release_state.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { byteSize } from "./byte_size.ts";
+import { byteSize } from "../../fleet/display/format.ts";
 
 Deno.test("byteSize() changes its unit at 1024", () => {
   const sizes = [0, 1, 1_023, 1_024, 104_857_600, 1_048_575, 3 * 1_024 ** 4, 5_000 * 1_024 ** 5];

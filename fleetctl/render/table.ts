@@ -4,7 +4,7 @@
  * @module
  */
 import { printable } from "../../lib/printable.ts";
-import type { Paint, Tone } from "./paint.ts";
+import type { Paint, Tone } from "./terminal.ts";
 
 /** One cell. */
 export interface Cell {

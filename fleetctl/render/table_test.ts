@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { ansiPaint, plainPaint } from "./paint.ts";
+import { ansiPaint, plainPaint } from "./terminal.ts";
 import { type Column, columnWidths, renderRows, renderTable } from "./table.ts";
 
 interface Row {

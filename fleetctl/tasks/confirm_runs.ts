@@ -5,8 +5,8 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import type { OutputFormat } from "../invocation.ts";
-import { counted } from "../render/counted.ts";
-import type { Terminal } from "../terminal.ts";
+import { counted } from "../../fleet/display/format.ts";
+import type { Terminal } from "../render/terminal.ts";
 import { renderNewRun } from "./render_run_preview.ts";
 import { earlyFailure, type RunPreview } from "./run_preview.ts";
 

@@ -4,14 +4,19 @@
  * @module
  */
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { age, instantWithAge } from "../../fleet/display/format.ts";
 import type { Advice } from "../advice.ts";
 import { LEFT_OUT } from "../invocation.ts";
-import { age, instantWithAge } from "../render/age.ts";
-import { renderConditions } from "../render/conditions.ts";
-import { type Field, renderAdvice, renderFields } from "../render/fields.ts";
-import type { Paint } from "../render/paint.ts";
+import {
+  type Field,
+  type NamedCount,
+  renderAdvice,
+  renderConditions,
+  renderFields,
+  renderTargetCounts,
+} from "../render/description.ts";
 import { labelsText, selectorText } from "../render/selector.ts";
-import { type NamedCount, renderTargetCounts } from "../render/target_counts.ts";
+import type { Paint } from "../render/terminal.ts";
 import { taskAdvice } from "./task_advice.ts";
 import { phaseCell, reasonOf } from "./task_table.ts";
 

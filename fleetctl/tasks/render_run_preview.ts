@@ -4,10 +4,9 @@
  * @module
  */
 import { ORPHAN_SETTLE_MS } from "../../contracts/limits.ts";
-import { age } from "../render/age.ts";
-import { counted } from "../render/counted.ts";
-import type { Paint } from "../render/paint.ts";
-import { resourceName } from "../render/resource_list.ts";
+import { age, counted } from "../../fleet/display/format.ts";
+import { resourceName } from "../render/output.ts";
+import type { Paint } from "../render/terminal.ts";
 import { earlyFailure, type RunPreview } from "./run_preview.ts";
 
 /** Devices that a preview names; all of them are counted. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
-import { ageOf } from "../render/age.ts";
+import { ageOf } from "../../fleet/display/format.ts";
 import { type Column, NONE } from "../render/table.ts";
 
 /**

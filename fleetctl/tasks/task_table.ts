@@ -4,8 +4,8 @@
  * @module
  */
 import type { TaskRun, TaskRunPhase } from "../../contracts/task_run.ts";
-import { age, ageOf } from "../render/age.ts";
-import type { Tone } from "../render/paint.ts";
+import { age, ageOf } from "../../fleet/display/format.ts";
+import type { Tone } from "../render/terminal.ts";
 import { type Cell, type Column, NONE } from "../render/table.ts";
 
 const TONES: Readonly<Record<TaskRunPhase, Tone>> = {

@@ -7,10 +7,10 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { TaskTargetState } from "../../fleet/tasks/targets.ts";
 import { livenessCell } from "../devices/device_state.ts";
-import type { Reported } from "../fleet_access.ts";
+import type { Reported } from "../../fleet/fleet_access.ts";
 import { LEFT_OUT } from "../invocation.ts";
-import { age, ageOf } from "../render/age.ts";
-import type { Tone } from "../render/paint.ts";
+import { age, ageOf } from "../../fleet/display/format.ts";
+import type { Tone } from "../render/terminal.ts";
 import { type Cell, type Column, NONE } from "../render/table.ts";
 
 /** A target of a run, or a device that was left out of it. */

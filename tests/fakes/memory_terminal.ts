@@ -3,9 +3,8 @@
  *
  * @module
  */
-import { type Paint, plainPaint } from "../../fleetctl/render/paint.ts";
-import type { Terminal } from "../../fleetctl/terminal.ts";
 import { FleetError } from "../../contracts/errors.ts";
+import { type Paint, plainPaint, type Terminal } from "../../fleetctl/render/terminal.ts";
 
 /** A terminal for tests: a pipe without colours unless it is told otherwise. */
 export class MemoryTerminal implements Terminal {

@@ -9,7 +9,7 @@ import { decodeProblems } from "../../contracts/decode_problems.ts";
 import { connectionConfig } from "../../fleetctl/connection/connection_settings.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { parseCommandLine } from "../../fleetctl/command_line.ts";
-import { EXIT, EXIT_MEANINGS } from "../../fleetctl/exit_code.ts";
+import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { DEPLOYMENT_PHASE_NAMES, TARGET_PHASES, TASK_PHASE_NAMES } from "../../fleetctl/invocation.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 

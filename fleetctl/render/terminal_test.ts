@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { withProgress } from "./progress.ts";
+import { withProgress } from "./terminal.ts";
 
 function recorder(errIsTerminal: boolean) {
   const written: string[] = [];

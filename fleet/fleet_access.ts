@@ -8,9 +8,9 @@ import type { Heartbeat } from "../contracts/device.ts";
 import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord } from "../contracts/task_run.ts";
-import type { ResourceStore } from "../fleet/stores/port.ts";
-import type { TaskPlan } from "../fleet/tasks/plan.ts";
-import type { LeftOutDevice } from "../fleet/tasks/targets.ts";
+import type { ResourceStore } from "./stores/port.ts";
+import type { TaskPlan } from "./tasks/plan.ts";
+import type { LeftOutDevice } from "./tasks/targets.ts";
 
 /** A document of a device, as it stands in NATS. */
 export type Reported<T> =

@@ -17,7 +17,7 @@ const DAY_MS = 24 * HOUR_MS;
  *
  * @example
  * ```ts
- * import { age } from "./age.ts";
+ * import { age } from "./format.ts";
  * import { assertEquals } from "@std/assert";
  *
  * assertEquals(age(200_000), "3m");
@@ -61,4 +61,32 @@ export function duration(spanMs: number): string {
  */
 export function instantWithAge(instant: string, nowMs: number): string {
   return `${instant} (${ageOf(instant, nowMs)} ago)`;
+}
+
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+
+/**
+ * A number of bytes with three digits: `512 B`, `64.0 MiB`.
+ *
+ * @param sizeBytes The number
+ */
+export function byteSize(sizeBytes: number): string {
+  let value = sizeBytes;
+  let unit = 0;
+  // 1023.95 would be shown as 1024.0, four digits of the smaller unit.
+  while (value >= 1_023.95 && unit < UNITS.length - 1) {
+    value /= 1_024;
+    unit++;
+  }
+  return `${unit === 0 ? value : value.toFixed(1)} ${UNITS[unit]}`;
+}
+
+/**
+ * `1 device`, `2 devices`.
+ *
+ * @param number How many
+ * @param noun What, in the singular
+ */
+export function counted(number: number, noun: string): string {
+  return `${number} ${noun}${number === 1 ? "" : "s"}`;
 }

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { age, ageOf, duration, instantWithAge } from "./age.ts";
+import { age, ageOf, duration, instantWithAge } from "./format.ts";
 
 Deno.test("age() changes its unit when two of the next one are full", () => {
   const cases: readonly (readonly [number, string])[] = [

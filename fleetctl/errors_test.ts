@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
 import { BusConnectError, type ConnectStep } from "../lib/bus/connect_error.ts";
 import type { ConnectionSettings } from "./connection/connection_settings.ts";
-import { explainError } from "./explain_error.ts";
+import { explainError } from "./errors.ts";
 
 const SETTINGS: ConnectionSettings = {
   servers: ["nats://a:4222", "nats://b:4222"],
