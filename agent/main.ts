@@ -5,9 +5,8 @@
  */
 import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
 import { formatReadinessStatus } from "../contracts/readiness.ts";
-import type { BusOptions } from "../lib/bus/bus_options.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
-import { natsAuth } from "../lib/bus/nats_settings.ts";
+import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";

@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { BUCKET_SPECS } from "../contracts/buckets.ts";
-import { connectBus } from "../lib/bus/connect.ts";
+import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import type { KvBucket } from "../lib/bus/port.ts";
 import { startNatsServer } from "../tests/nats/nats_server.ts";
 import { SNAPSHOT_SIZES } from "./snapshot_sizes.ts";
@@ -35,7 +35,7 @@ const filledPath = join(directory, "filled");
 const server = await startNatsServer({ directory });
 try {
   if (!await Deno.stat(filledPath).then(() => true, () => false)) {
-    const bus = await connectBus({ servers: [server.url], name: "filler", auth: { kind: "none" } });
+    const bus = await connectAdminBus({ servers: [server.url], name: "filler", auth: { kind: "none" } });
     await bus.ensureBuckets(BUCKET_SPECS, Math.max(...SNAPSHOT_SIZES.map(({ keys }) => keys)), 1);
     for (const { bucket, keys } of SNAPSHOT_SIZES) await fill(await bus.bucket(bucket), keys);
     await bus.close();

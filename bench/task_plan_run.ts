@@ -7,7 +7,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
-import { connectBus } from "../lib/bus/connect.ts";
+import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { silentLogger } from "../lib/log.ts";
 import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
 import type { FleetView } from "../operator/devices/fleet_view.ts";
@@ -30,7 +30,7 @@ const WARM_UP_DEVICES = 1_000;
 const size = Number(Deno.args[0]);
 if (!Number.isSafeInteger(size) || size < 1) throw new Error("usage: task_plan_run.ts DEVICES");
 const server = await startNatsServer();
-const bus = await connectBus({ servers: [server.url], name: "planner", auth: { kind: "none" } });
+const bus = await connectAdminBus({ servers: [server.url], name: "planner", auth: { kind: "none" } });
 await bus.ensureBuckets(BUCKET_SPECS, size, 1);
 const binder = new BucketBinder(bus);
 const bucket = (name: BucketName) => binder.bucket(name);

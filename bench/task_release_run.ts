@@ -16,7 +16,7 @@ import {
   RECONCILE_SLICE_MS,
   STATUS_WRITE_INTERVAL_MS,
 } from "../contracts/limits.ts";
-import { connectBus } from "../lib/bus/connect.ts";
+import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { silentLogger } from "../lib/log.ts";
 import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
@@ -39,7 +39,7 @@ const RETRY = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS };
 const size = Number(Deno.args[0]);
 if (!Number.isSafeInteger(size) || size < 1) throw new Error("usage: task_release_run.ts DEVICES");
 const server = await startNatsServer();
-const bus = await connectBus({ servers: [server.url], name: "operator", auth: { kind: "none" } });
+const bus = await connectAdminBus({ servers: [server.url], name: "operator", auth: { kind: "none" } });
 await bus.ensureBuckets(BUCKET_SPECS, size, 1);
 const binder = new BucketBinder(bus);
 const bucket = (name: BucketName) => binder.bucket(name);

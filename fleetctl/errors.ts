@@ -4,7 +4,7 @@
  * @module
  */
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import { BusConnectError, type ConnectStep } from "../lib/bus/connect_error.ts";
+import { BusConnectError, type ConnectStep } from "../lib/bus/bus_error.ts";
 import { EXIT_CODES } from "../lib/program.ts";
 import type { ConnectionSettings } from "./connection/connection_settings.ts";
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
-import { BusConnectError, type ConnectStep } from "../lib/bus/connect_error.ts";
+import { BusConnectError, type ConnectStep } from "../lib/bus/bus_error.ts";
 import type { ConnectionSettings } from "./connection/connection_settings.ts";
 import { explainError } from "./errors.ts";
 

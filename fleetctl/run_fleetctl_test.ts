@@ -3,7 +3,7 @@ import { BUCKETS } from "../contracts/buckets.ts";
 import { FleetError } from "../contracts/errors.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../tests/fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../tests/fakes/memory_terminal.ts";
-import { BusConnectError } from "../lib/bus/connect_error.ts";
+import { BusConnectError } from "../lib/bus/bus_error.ts";
 import { assertGolden } from "../tests/golden/golden.ts";
 import { type FleetctlWorld, runFleetctl } from "./run_fleetctl.ts";
 

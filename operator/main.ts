@@ -5,9 +5,9 @@
  */
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText } from "../contracts/errors.ts";
-import type { BusOptions } from "../lib/bus/bus_options.ts";
+import { AdminBus } from "../lib/bus/admin_bus.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
-import { natsAuth } from "../lib/bus/nats_settings.ts";
+import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { createLogger, type Logger } from "../lib/log.ts";
@@ -42,13 +42,14 @@ function print(text: string): void {
 }
 
 async function connect(config: OperatorConfig, log: Logger, signal: AbortSignal): Promise<Bus & BusAdmin> {
-  return await connectBusWithin(busOptions(config), {
+  const bus = await connectBusWithin(busOptions(config), {
     windowMs: FOR_EVER_MS,
     signal,
     onAttempt: ({ error }) => {
       log.state("connect", "cannot connect to NATS yet", { step: error.step, error: errorText(error) }, "warn");
     },
   });
+  return new AdminBus(bus);
 }
 
 async function run(configPath: string, observe: boolean, startLog: Logger, signal: AbortSignal): Promise<number> {

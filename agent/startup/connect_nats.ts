@@ -7,7 +7,7 @@
 import { isFleetError } from "../../contracts/errors.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { FailedAttempt } from "../../lib/bus/connect.ts";
-import { BusConnectError } from "../../lib/bus/connect_error.ts";
+import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { clockProblem } from "./clock_sanity.ts";

@@ -12,7 +12,7 @@ import {
   PATH_MAX_CHARS,
   SHORT_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
-import type { BusAuth } from "../../lib/bus/bus_options.ts";
+import type { BusAuth } from "../../lib/bus/nats_settings.ts";
 import type { ConnectionFlags } from "../invocation.ts";
 
 /** The server of a fleet on one machine. */

@@ -13,8 +13,8 @@ import {
 import { errorText } from "../../contracts/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { writtenSecret } from "../config/written_text.ts";
-import type { BusAuth, Secret } from "./bus_options.ts";
-import { BusConnectError } from "./connect_error.ts";
+import type { BusAuth, Secret } from "./nats_settings.ts";
+import { BusConnectError } from "./bus_error.ts";
 
 /**
  * Makes the library's authenticator. It reads the secret's file for each login. It never throws, because the library

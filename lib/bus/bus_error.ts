@@ -14,6 +14,7 @@ import {
   UserAuthenticationExpiredError,
 } from "@nats-io/nats-core/internal";
 import { errorText, FleetError, type RetryClass } from "../../contracts/errors.ts";
+import type { ReadinessStep } from "../../contracts/readiness.ts";
 
 /** Codes of the errors of a connection (see `port.ts`). */
 export type BusErrorCode =
@@ -117,4 +118,25 @@ export function apiError(error: ApiError, what: string): FleetError {
   if (code === API_ERROR.messageTooLarge) return busError("E_BUS_TOO_LARGE", text);
   if (FULL_CODES.has(code)) return busError("E_BUS_FULL", text);
   return busError("E_BUS_REJECTED", text);
+}
+
+/** Steps of a connection, in order. */
+export type ConnectStep = Extract<ReadinessStep, "dns" | "network" | "tls" | "nats">;
+
+/** Codes of a failed connection. */
+export type ConnectErrorCode = "E_BUS_UNREACHABLE" | "E_BUS_AUTH" | "E_BUS_SERVER_TOO_OLD";
+
+/**
+ * A failed connection: always `transient` and `environment`, since names, links, certificates and credentials are
+ * mended elsewhere.
+ */
+export class BusConnectError extends FleetError {
+  /** The step that failed, as STATUS and device info name it. */
+  readonly step: ConnectStep;
+
+  constructor(step: ConnectStep, message: string, options: { code?: ConnectErrorCode; cause?: unknown } = {}) {
+    const { code = "E_BUS_UNREACHABLE", cause } = options;
+    super(message, { code, retry: "transient", failureClass: "environment", cause });
+    this.step = step;
+  }
 }

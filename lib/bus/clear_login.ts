@@ -29,3 +29,12 @@ export function warnOfClearLogin(bus: Pick<Bus, "loginInClear" | "onStatus">, lo
     if (kind === "connected") look();
   });
 }
+
+/**
+ * Whether an address is the machine's own.
+ *
+ * @param address An IP address, as the runtime writes it
+ */
+export function isLoopback(address: string): boolean {
+  return address === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/i.test(address);
+}

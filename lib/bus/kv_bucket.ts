@@ -9,9 +9,8 @@
 import { headers, type Msg, type MsgHdrs } from "@nats-io/nats-core/internal";
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
 import { keySubject } from "../../contracts/subjects.ts";
+import { answerError, type BusCore, directGetSubject, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
-import { answerError, type BusCore, jsonAnswer } from "./bus_core.ts";
-import { directGetSubject } from "./api_prefix.ts";
 import { checkFilter, checkKey } from "./key.ts";
 import type { BusEntry, KvBucket, WatchEvent, WriteResult } from "./port.ts";
 import { readSnapshot, type SnapshotResult } from "./snapshot.ts";

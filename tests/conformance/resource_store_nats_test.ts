@@ -1,12 +1,12 @@
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { connectBus } from "../../lib/bus/connect.ts";
+import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import { startNatsServer } from "../nats/nats_server.ts";
 import { testResourceStore } from "./resource_store.ts";
 import { embeddedWorld } from "./resource_store_world.ts";
 
 testResourceStore("embedded store on NATS", async () => {
   const server = await startNatsServer();
-  const bus = await connectBus({ servers: [server.url], name: "resource-store-test", auth: { kind: "none" } });
+  const bus = await connectAdminBus({ servers: [server.url], name: "resource-store-test", auth: { kind: "none" } });
   await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
   return await embeddedWorld(bus, async () => {
     await bus.close();

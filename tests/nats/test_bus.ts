@@ -3,11 +3,9 @@
  *
  * @module
  */
-import { BusCore } from "../../lib/bus/bus_core.ts";
-import { type BusBounds, type BusOptions, resolveBusOptions } from "../../lib/bus/bus_options.ts";
-import { connectCore } from "../../lib/bus/connect_core.ts";
-import { NatsBus } from "../../lib/bus/nats_bus.ts";
-import { systemClock } from "../../lib/deadline.ts";
+import { AdminBus } from "../../lib/bus/admin_bus.ts";
+import { connectBus } from "../../lib/bus/connect.ts";
+import type { BusBounds, BusOptions } from "../../lib/bus/nats_settings.ts";
 import type { NatsServer } from "./nats_server.ts";
 
 /** Times that keep a fault test short and leave a loaded machine room. */
@@ -20,14 +18,7 @@ export const TEST_BOUNDS: Partial<BusBounds> = {
 };
 
 /** A bus with the connection under it. */
-export class TestBus extends NatsBus {
-  readonly core: BusCore;
-
-  constructor(core: BusCore) {
-    super(core);
-    this.core = core;
-  }
-
+export class TestBus extends AdminBus {
   /** A request of the JetStream API that must succeed. */
   async rawRequest(subject: string, body: unknown): Promise<Record<string, unknown>> {
     return await this.core.apiCall(subject, body, `ask ${subject}`);
@@ -51,6 +42,5 @@ export async function openTestBus(
   server: Pick<NatsServer, "url">,
   changes: Partial<BusOptions> = {},
 ): Promise<TestBus> {
-  const options = resolveBusOptions(testBusOptions(server, changes));
-  return new TestBus(await connectCore(options, undefined, Number.POSITIVE_INFINITY, systemClock));
+  return new TestBus(await connectBus(testBusOptions(server, changes)));
 }

@@ -5,7 +5,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { CLOCK_EARLIEST_MS } from "../../../contracts/limits.ts";
 import { READINESS_STEPS, type ReadinessStep, readinessStepOf } from "../../../contracts/readiness.ts";
-import { BusConnectError } from "../../../lib/bus/connect_error.ts";
+import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { exitCodeOf } from "../../../lib/program.ts";

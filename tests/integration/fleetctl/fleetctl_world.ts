@@ -5,7 +5,7 @@
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import { PROGRAMS } from "../../../build/programs.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
@@ -49,7 +49,7 @@ export class FleetctlWorld {
     const server = await startNatsServer({ config });
     const directory = await Deno.makeTempDir({ prefix: "fleetctl-" });
     await Deno.writeTextFile(`${directory}/password`, `${PASSWORD}\n`, { mode: 0o600 });
-    const bus = await connectBus({
+    const bus = await connectAdminBus({
       servers: [server.url],
       name: "test",
       auth: { kind: "password", user: USER, password: { value: PASSWORD } },

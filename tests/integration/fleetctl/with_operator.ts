@@ -3,14 +3,14 @@
  *
  * @module
  */
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { OperatorWorld } from "../operator/operator_world.ts";
 import type { FleetctlWorld } from "./fleetctl_world.ts";
 
 /** An operator and devices on the server of `fleetctl`. */
 export async function withOperator(world: FleetctlWorld, body: (fleet: OperatorWorld) => Promise<void>): Promise<void> {
   const connect = () =>
-    connectBus({
+    connectAdminBus({
       servers: [world.server.url],
       name: "operator",
       auth: { kind: "password", user: "ops", password: { file: `${world.directory}/password` } },

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { dial } from "../../../lib/bus/dial.ts";
+import { dial } from "../../../lib/bus/transport.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { type FakePeer, greetingWith, type PeerBehaviour, saying, startFakePeer } from "../../nats/fake_peer.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";

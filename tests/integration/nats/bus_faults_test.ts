@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import type { BusBounds } from "../../../lib/bus/bus_options.ts";
+import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus, KvBucket, WatchEvent } from "../../../lib/bus/port.ts";
 import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import type { BusAuth } from "../../../lib/bus/bus_options.ts";
+import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { CLEAR_LOGIN, warnOfClearLogin } from "../../../lib/bus/clear_login.ts";
 import { greetingWith, startFakePeer } from "../../nats/fake_peer.ts";
 import { openTestBus } from "../../nats/test_bus.ts";

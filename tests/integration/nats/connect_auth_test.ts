@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { nkeys } from "@nats-io/nats-core/internal";
 import { SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { BusAuth } from "../../../lib/bus/bus_options.ts";
+import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { BusConnectError } from "../../../lib/bus/connect_error.ts";
+import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
 import { usersConfig } from "../../nats/server_config.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { CA_BUNDLE_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { BusOptions } from "../../../lib/bus/bus_options.ts";
+import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { BusConnectError } from "../../../lib/bus/connect_error.ts";
+import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { withSystemAuthorities } from "../../tls/system_authorities.ts";
 import { createTestAuthority } from "../../tls/test_authority.ts";

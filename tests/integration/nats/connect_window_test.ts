@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { NATS_RECONNECT_MAX_MS, NATS_RECONNECT_MIN_MS, NATS_RETRY_WINDOW_MS } from "../../../contracts/limits.ts";
 import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
-import { BusConnectError } from "../../../lib/bus/connect_error.ts";
+import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";

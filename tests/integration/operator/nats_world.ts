@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
 import { OperatorWorld } from "./operator_world.ts";
 
@@ -20,7 +20,7 @@ export function testOnNats(name: string, body: (world: OperatorWorld, server: Na
   Deno.test(`operator on NATS: ${name}`, async () => {
     const server = await startNatsServer();
     const connect = () =>
-      connectBus({ servers: [server.url], name: "operator-test", auth: { kind: "none" }, bounds: BOUNDS });
+      connectAdminBus({ servers: [server.url], name: "operator-test", auth: { kind: "none" }, bounds: BOUNDS });
     const world = await OperatorWorld.open({ connect, close: () => server.stop() });
     try {
       await body(world, server);

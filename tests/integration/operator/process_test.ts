@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { release } from "../../fakes/operator_samples.ts";
 import { ScriptedDevice } from "../../fakes/scripted_device.ts";
@@ -11,7 +11,7 @@ import { OperatorProcess, withConfig } from "./operator_process.ts";
 const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteIntervalMs: 20 };
 
 const configFor = (url: string) => ({ nats: { servers: [url] }, fleetSize: 10, bounds: BOUNDS });
-const connect = (url: string) => connectBus({ servers: [url], name: "process-test", auth: { kind: "none" } });
+const connect = (url: string) => connectAdminBus({ servers: [url], name: "process-test", auth: { kind: "none" } });
 
 Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends with 0 on SIGTERM", async () => {
   const server = await startNatsServer();

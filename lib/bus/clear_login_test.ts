@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { isLoopback } from "./loopback.ts";
+import { isLoopback } from "./clear_login.ts";
 
 Deno.test("isLoopback() knows the machine's own addresses", () => {
   for (const address of ["127.0.0.1", "127.255.255.254", "::1", "::ffff:127.0.0.1"]) {

@@ -7,6 +7,26 @@ import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
 import { answerError, type BusCore } from "./bus_core.ts";
+import { connectBus } from "./connect.ts";
+import { NatsBus } from "./nats_bus.ts";
+import type { BusOptions } from "./nats_settings.ts";
+import type { BusAdmin } from "./port.ts";
+
+/** A bus that can also manage buckets. */
+export class AdminBus extends NatsBus implements BusAdmin {
+  constructor(bus: NatsBus) {
+    super(bus.core);
+  }
+
+  ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
+    return ensureBuckets(this.core, specs, fleetSize, replicas);
+  }
+}
+
+/** {@link connectBus} for a program that manages buckets. */
+export async function connectAdminBus(options: BusOptions): Promise<AdminBus> {
+  return new AdminBus(await connectBus(options));
+}
 
 /** The configuration of a bucket's stream, as the server names its members. */
 export type StreamConfig = Readonly<Record<string, unknown>>;

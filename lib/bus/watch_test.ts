@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { AbortableQueue } from "./abortable_queue.ts";
+import { AbortableQueue } from "./watch.ts";
 
 Deno.test("AbortableQueue gives items in order, to a taker that came before or after them", async () => {
   const queue = new AbortableQueue<number>(new AbortController().signal);

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes } from "../../contracts/buckets.ts";
-import { bucketStreamConfig, compareStreamConfig } from "./ensure_buckets.ts";
+import { bucketStreamConfig, compareStreamConfig } from "./admin_bus.ts";
 
 const FLEET_SIZE = 100;
 
