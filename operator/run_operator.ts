@@ -20,6 +20,7 @@ import {
   StoredDeploymentWrites,
 } from "./deployments/deployment_writes.ts";
 import { type FleetWrites, ObservedWrites, StoreWrites } from "./devices/fleet_writes.ts";
+import { observing } from "./runtime/observe.ts";
 import { Observer } from "./runtime/observer.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
@@ -82,10 +83,8 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
     ? new StoredTaskWrites(store, (name) => binder.bucket(name))
     : new ObservedTaskWrites(observer);
   const operator = new Operator({
-    bus,
-    ...(observe === undefined ? { admin: bus } : {}),
+    ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe)),
     buckets,
-    store,
     writes,
     deploymentWrites,
     taskWrites,

@@ -1,0 +1,143 @@
+/**
+ * Observe mode: a read-only decorator of the store and the buckets. Reads pass through. Each write is printed as one JSON
+ * line and then refused like a lost compare-and-set, so no cache ever holds something that was not stored.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
+import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import { printable } from "../../lib/printable.ts";
+
+const OBSERVED = { ok: false, why: "conflict" } as const;
+
+/** Whether observe mode refused a write. Unlike a real conflict, that is not worth retrying. */
+export function wasObserved(result: { readonly ok: boolean }): boolean {
+  return result === OBSERVED;
+}
+
+/** One line of output. Scripts select by `write`, so its values and their members are stable. */
+interface Line {
+  readonly write: string;
+  /** The resource's name, or the key. */
+  readonly name: string;
+  readonly [member: string]: unknown;
+}
+
+type Report = (line: Line | null) => Promise<typeof OBSERVED>;
+
+/** Timestamps that differ on every reconcile when nothing is stored. They do not make a write a new one. */
+const VOLATILE_MEMBERS: ReadonlySet<string> = new Set(["livenessSince", "lastTransitionTime"]);
+
+/**
+ * Wraps a bus and a store so that nothing can be written through them.
+ *
+ * @param print Receives one line per write; a write that repeats unchanged is printed once
+ */
+export function observing(
+  { bus, store }: { readonly bus: Bus; readonly store: ResourceStore },
+  print: (line: string) => void,
+): { readonly bus: Bus; readonly store: ResourceStore } {
+  const printed = new Map<string, string>();
+  const report: Report = (line) => {
+    if (line !== null) {
+      const { write, name, ...details } = line;
+      const key = `${write} ${name}`;
+      const content = JSON.stringify(details, (member, value) => VOLATILE_MEMBERS.has(member) ? undefined : value);
+      if (printed.get(key) !== content) print(printable(JSON.stringify(line)));
+      printed.set(key, content);
+    }
+    return Promise.resolve(OBSERVED);
+  };
+  return { bus: readOnlyBus(bus, report), store: readOnlyStore(store, report) };
+}
+
+function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
+  return {
+    get: store.get.bind(store),
+    list: store.list.bind(store),
+    changes: store.changes.bind(store),
+    watch: store.watch.bind(store),
+    create: (kind, { name }) => report({ write: `create${kind}`, name }),
+    replace: (kind, { name, labels, spec }) => report({ write: `replace${kind}`, name, labels, spec }),
+    changeSpec: (kind, name, spec) => report({ write: `change${kind}`, name, spec }),
+    replaceStatus: (kind, name, status) =>
+      // A run whose end is never stored would end again, at a later time, on every reconcile.
+      report({ write: STATUS_WRITES[kind], name, status: { ...status, completedAt: undefined } }),
+    delete: (kind, name) => report({ write: `delete${kind}`, name }),
+  };
+}
+
+function readOnlyBus(bus: Bus, report: Report): Bus {
+  return {
+    bucket: async (name) => readOnlyBucket(await bus.bucket(name), report),
+    get connected() {
+      return bus.connected;
+    },
+    get loginInClear() {
+      return bus.loginInClear;
+    },
+    onStatus: bus.onStatus.bind(bus),
+    flush: bus.flush.bind(bus),
+    clockSkewMs: bus.clockSkewMs.bind(bus),
+    close: bus.close.bind(bus),
+  };
+}
+
+function readOnlyBucket(bucket: KvBucket, report: Report): KvBucket {
+  const { name } = bucket;
+  return {
+    name,
+    get: bucket.get.bind(bucket),
+    snapshot: bucket.snapshot.bind(bucket),
+    watch: bucket.watch.bind(bucket),
+    put: (key, value) => report(describePut(name, key, value, null)).then(() => 0),
+    create: (key, value) => report(describePut(name, key, value, null)),
+    update: (key, value, revision) => report(describePut(name, key, value, revision)),
+    delete: (key, revision) => report({ write: DELETIONS[name] ?? `delete ${name}`, name: key, revision }),
+  };
+}
+
+const STATUS_WRITES: Readonly<Record<ResourceKind, string>> = {
+  Device: "writeDeviceStatus",
+  AgentRelease: "writeReleaseStatus",
+  FleetDeployment: "writeDeploymentStatus",
+  TaskRun: "writeRunStatus",
+};
+
+const DELETIONS: Readonly<Partial<Record<BucketName, string>>> = {
+  [BUCKETS.upgradeIntent]: "withdrawAttempt",
+  [BUCKETS.desiredState]: "deleteEntry",
+  [BUCKETS.deploymentStatus]: "deleteReport",
+  [BUCKETS.systemUpgradeIntent]: "removeIntent",
+};
+
+/** Summarizes a document without the ids, nonces and times that are new on each try. Null for one not worth a line. */
+function describePut(bucket: BucketName, name: string, value: Uint8Array, overRevision: number | null): Line | null {
+  const document: Record<string, unknown> = JSON.parse(new TextDecoder().decode(value));
+  switch (bucket) {
+    case BUCKETS.upgradeIntent: {
+      const { schema: _schema, attemptId: _attemptId, ...attempt } = document;
+      return { write: "writeAttempt", name, overRevision, attempt };
+    }
+    case BUCKETS.desiredState:
+      return name.endsWith(`.${GENERATION_TOKEN}`)
+        ? { write: "putGeneration", name, entries: document.entries }
+        : { write: "putEntry", name, deployment: document.name, generation: document.generation };
+    case BUCKETS.taskPlan: {
+      const { canaries, documents, expiresAt, incapable, targets } = document;
+      const runId = String(document.runId);
+      if (name === runId) return { write: "writePlan", name, targets, canaries, incapable, expiresAt };
+      // Chunks are covered by the line of the document that points to them.
+      return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
+    }
+    case BUCKETS.systemUpgradeIntent:
+      return { write: "createIntent", name, attempt: document };
+    case BUCKETS.taskHistory:
+      return { write: "writeHistory", name, record: document };
+    default:
+      return { write: `put ${bucket}`, name, document };
+  }
+}

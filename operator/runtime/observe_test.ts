@@ -1,0 +1,81 @@
+import { assert, assertEquals } from "@std/assert";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
+import { observing, wasObserved } from "./observe.ts";
+
+const DEVICE = { name: "d1", labels: {}, spec: { groups: [] } };
+const encode = (document: unknown) => new TextEncoder().encode(JSON.stringify(document));
+
+async function world() {
+  const broker = new MemoryBroker(() => 0);
+  for (const spec of BUCKET_SPECS) broker.createBucket(spec, 10);
+  const bus = broker.connect();
+  const real = { bus, store: new EmbeddedStore(await bus.bucket(BUCKETS.resources)) };
+  const lines: unknown[] = [];
+  return { real, lines, ...observing(real, (line) => lines.push(JSON.parse(line))) };
+}
+
+Deno.test("observe: every bucket can be read, and none can be changed", async () => {
+  const { bus, real } = await world();
+  for (const { name } of BUCKET_SPECS) {
+    const revision = await (await real.bus.bucket(name)).put("old", encode({}));
+    const bucket = await bus.bucket(name);
+    await bucket.put("old", encode({}));
+    assert(wasObserved(await bucket.create("new", encode({}))));
+    assert(wasObserved(await bucket.update("old", encode({}), revision)));
+    assert(wasObserved(await bucket.delete("old")));
+    assertEquals([(await bucket.get("old"))?.revision, await bucket.get("new")], [revision, null]);
+  }
+});
+
+Deno.test("observe: the store can be read and not changed, and a real conflict is distinct from a refusal", async () => {
+  const { real, store } = await world();
+  const created = await real.store.create("Device", DEVICE);
+  assert(created.ok);
+  const { resourceVersion } = created.resource.metadata;
+  assert(wasObserved(await store.create("Device", { ...DEVICE, name: "d2" })));
+  assert(wasObserved(await store.replace("Device", { ...DEVICE, labels: { a: "b" } }, resourceVersion)));
+  assert(wasObserved(await store.changeSpec("Device", "d1", { groups: ["edge"] }, resourceVersion)));
+  assert(wasObserved(await store.delete("Device", "d1")));
+  assertEquals(await store.list("Device"), [created.resource]);
+  assert(!wasObserved(await real.store.delete("Device", "d1", "999")));
+});
+
+Deno.test("observe: a write is printed once, even if its id or timestamps differ on each try", async () => {
+  const { bus, lines, store } = await world();
+  const intents = await bus.bucket(BUCKETS.upgradeIntent);
+  const attempt = (targetVersion: string) => encode({ schema: 1, attemptId: crypto.randomUUID(), targetVersion });
+  const status = { liveness: "Online" as const, quarantined: false, failedIdentities: [] };
+  const counts = { targets: 0, canaries: 0, released: 0, succeeded: 0, failed: 0, incapable: 0 };
+  for (const time of ["first", "second"]) {
+    await intents.create("d1", attempt("1.1.0"));
+    await store.create("Device", DEVICE);
+    await store.replaceStatus("Device", "d1", { ...status, livenessSince: time }, "1");
+    await store.replaceStatus("TaskRun", "run", { phase: "Failed", ...counts, completedAt: time }, "1");
+  }
+  await intents.update("d1", attempt("1.2.0"), 7);
+  assertEquals(lines, [
+    { write: "writeAttempt", name: "d1", overRevision: null, attempt: { targetVersion: "1.1.0" } },
+    { write: "createDevice", name: "d1" },
+    { write: "writeDeviceStatus", name: "d1", status: { ...status, livenessSince: "first" } },
+    { write: "writeRunStatus", name: "run", status: { phase: "Failed", ...counts } },
+    { write: "writeAttempt", name: "d1", overRevision: 7, attempt: { targetVersion: "1.2.0" } },
+  ]);
+});
+
+Deno.test("observe: desired state and plans are summarized, and chunks get no line", async () => {
+  const { bus, lines } = await world();
+  const put = async (name: BucketName, key: string, value: object) => (await bus.bucket(name)).put(key, encode(value));
+  await put(BUCKETS.desiredState, "d1.uid", { name: "web", generation: 3, podmanV0: {} });
+  await put(BUCKETS.desiredState, "d1._generation", { generation: 9, entries: 1 });
+  await put(BUCKETS.taskPlan, "run.nonce.0", { runId: "run" });
+  await put(BUCKETS.taskPlan, "run", { runId: "run", nonce: "nonce", targets: 2 });
+  await put(BUCKETS.taskPlan, "run.left-out", { runId: "run", documents: 1 });
+  assertEquals(lines, [
+    { write: "putEntry", name: "d1.uid", deployment: "web", generation: 3 },
+    { write: "putGeneration", name: "d1._generation", entries: 1 },
+    { write: "writePlan", name: "run", targets: 2 },
+    { write: "writeLeftOut", name: "run", documents: 1 },
+  ]);
+});
