@@ -3,21 +3,20 @@
  *
  * @module
  */
-import type { Device } from "../contracts/device_resource.ts";
-import { BUCKETS } from "../contracts/buckets.ts";
 import type { AgentRelease } from "../contracts/agent_release.ts";
-import { systemClock } from "../lib/deadline.ts";
+import { BUCKETS } from "../contracts/buckets.ts";
+import type { Device } from "../contracts/device_resource.ts";
 import type { BusEntry } from "../lib/bus/port.ts";
+import { systemClock } from "../lib/deadline.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
-import type { DeviceBucket } from "../operator/devices/bus_documents.ts";
 import { DeviceReconciler } from "../operator/devices/device_reconciler.ts";
+import { type DeviceBucket, FleetCache } from "../operator/devices/fleet_cache.ts";
 import { FleetFeeds } from "../operator/devices/fleet_feeds.ts";
-import { FleetView } from "../operator/devices/fleet_view.ts";
 import type { FleetWrites } from "../operator/devices/fleet_writes.ts";
-import { Interner } from "../operator/runtime/interner.ts";
+import { deviceSpecGroups } from "../operator/devices/group_source.ts";
 import { ReleaseReconciler } from "../operator/releases/release_reconciler.ts";
-import { WriteThrottle } from "../operator/runtime/write_throttle.ts";
+import { Interner } from "../operator/runtime/interner.ts";
+import { WriteThrottle } from "../operator/runtime/status_write.ts";
 
 const ENCODER = new TextEncoder();
 const BOOT_ID = "b6d3a5ad-4b63-4d0e-9d3f-2f6a3d1c9b11";
@@ -70,7 +69,7 @@ function release(index: number): AgentRelease {
 /** A fleet whose devices are all in one group, under {@link RELEASES} releases. */
 export class OperatorFleet {
   readonly size: number;
-  readonly view = new FleetView();
+  readonly view = new FleetCache();
   readonly #interner = new Interner();
   readonly #feeds: FleetFeeds;
   readonly #devices: DeviceReconciler;

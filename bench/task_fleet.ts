@@ -5,7 +5,7 @@
  */
 import { BUCKETS } from "../contracts/buckets.ts";
 import { API_VERSION } from "../contracts/resource.ts";
-import { FleetView } from "../operator/devices/fleet_view.ts";
+import { FleetCache } from "../operator/devices/fleet_cache.ts";
 import type { ResourceStore } from "../fleet/stores/port.ts";
 
 const DEVICES_AT_ONCE = 256;
@@ -28,8 +28,8 @@ function isOneIn(every: number, index: number): boolean {
  *
  * @param options Its size, and who is special
  */
-export function taskFleet({ canaryEvery = Infinity, incapableEvery = Infinity, size }: TaskFleetOptions): FleetView {
-  const view = new FleetView();
+export function taskFleet({ canaryEvery = Infinity, incapableEvery = Infinity, size }: TaskFleetOptions): FleetCache {
+  const view = new FleetCache();
   const os = { name: "Debian GNU/Linux", version: "12", kernel: "6.1.0" };
   const capable = { version: "1.0.0", capabilities: ["https", "AptFullUpgradeV1"] };
   const incapable = { version: "1.0.0", capabilities: ["https"] };
@@ -71,7 +71,7 @@ export function taskFleet({ canaryEvery = Infinity, incapableEvery = Infinity, s
  * @param store The store
  * @param options As of {@link taskFleet}
  */
-export async function storedFleet(store: ResourceStore, options: TaskFleetOptions): Promise<FleetView> {
+export async function storedFleet(store: ResourceStore, options: TaskFleetOptions): Promise<FleetCache> {
   const fleet = taskFleet(options);
   const ids = [...fleet.deviceIds];
   let toldVersion = 0;
@@ -96,6 +96,6 @@ export async function storedFleet(store: ResourceStore, options: TaskFleetOption
  * @param store The store
  * @param fleet The fleet
  */
-export async function removeFleet(store: ResourceStore, fleet: FleetView): Promise<void> {
+export async function removeFleet(store: ResourceStore, fleet: FleetCache): Promise<void> {
   await Promise.all([...fleet.deviceIds].map((id) => store.delete("Device", id)));
 }

@@ -9,8 +9,8 @@
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
-import type { FleetView } from "../operator/devices/fleet_view.ts";
+import { deviceSpecGroups } from "../operator/devices/group_source.ts";
+import type { FleetCache } from "../operator/devices/fleet_cache.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { loadPlan } from "../fleet/tasks/plan.ts";
@@ -37,7 +37,7 @@ const bucket = (name: BucketName) => binder.bucket(name);
 const store = new EmbeddedStore(await bucket(BUCKETS.resources));
 const writes = new StoredTaskWrites(store, bucket);
 
-async function plan(fleet: FleetView): Promise<string> {
+async function plan(fleet: FleetCache): Promise<string> {
   const run = taskRun({ uid: crypto.randomUUID(), createdAtMs: Date.now() });
   const context = {
     fleet,

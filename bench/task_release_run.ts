@@ -19,8 +19,8 @@ import {
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/devices/device_spec_groups.ts";
-import type { FleetView } from "../operator/devices/fleet_view.ts";
+import { deviceSpecGroups } from "../operator/devices/group_source.ts";
+import type { FleetCache } from "../operator/devices/fleet_cache.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { runWatchLoop } from "../operator/runtime/watch_loop.ts";
 import { WorkQueue } from "../operator/runtime/work_queue.ts";
@@ -46,7 +46,7 @@ const bucket = (name: BucketName) => binder.bucket(name);
 const store = new EmbeddedStore(await bucket(BUCKETS.resources));
 
 /** Releases a run to a whole fleet. @returns ms from its plan to the last intent */
-async function release(fleet: FleetView, name: string): Promise<number> {
+async function release(fleet: FleetCache, name: string): Promise<number> {
   const ending = new AbortController();
   const tasks = new Tasks({
     fleet,

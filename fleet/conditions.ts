@@ -3,8 +3,9 @@
  *
  * @module
  */
-import type { Condition } from "../contracts/resource.ts";
 import { bounded } from "../contracts/formats.ts";
+import type { PlacementRule } from "../contracts/placement.ts";
+import type { Condition } from "../contracts/resource.ts";
 
 /** A condition as a policy states it. */
 export interface ConditionInput {
@@ -33,4 +34,25 @@ export function nextConditions(
     const lastTransitionTime = before?.status === status ? before.lastTransitionTime : new Date(nowMs).toISOString();
     return { type, status, reason, message: bounded(message), lastTransitionTime, observedGeneration: generation };
   });
+}
+
+/**
+ * The condition `Accepted`.
+ *
+ * @param rule Where the resource is placed
+ * @param what What the resource is, for the message
+ */
+export function acceptedCondition(
+  { targetSelector }: Pick<PlacementRule, "targetSelector">,
+  what: string,
+): ConditionInput {
+  if (targetSelector.matchExpressions === undefined) {
+    return { type: "Accepted", status: "True", reason: "Accepted", message: "the spec is understood" };
+  }
+  return {
+    type: "Accepted",
+    status: "False",
+    reason: "MatchExpressionsUnsupported",
+    message: `targetSelector.matchExpressions is not supported: the ${what} is placed on no device`,
+  };
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ArtifactInvocation } from "./artifacts/artifact_invocation.ts";
-import { DEPLOYMENT_TARGET_STATES } from "../fleet/deployments/deployment_target.ts";
+import { DEPLOYMENT_TARGET_STATES } from "../fleet/deployments/deployment_counts.ts";
 import type { TaskRunSpec } from "../contracts/task_run.ts";
 import { TASK_TARGET_STATES } from "../fleet/tasks/targets.ts";
 import type { FleetctlKind } from "./manifest/manifest_input.ts";

@@ -31,8 +31,9 @@ import {
   STALE_AFTER_MS,
   STATUS_WRITE_INTERVAL_MS,
 } from "../contracts/limits.ts";
-import { type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
+import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
+import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
 /** The compiled limits, which `bounds` may lower. */
@@ -90,3 +91,15 @@ export const operatorConfig: Decoder<OperatorConfig> = refined(operatorConfigSha
   logLevel: value.logLevel ?? "info",
   bounds: { ...DEFAULT_BOUNDS, ...value.bounds },
 }));
+
+/**
+ * Loads a configuration, and looks at each secret that it names.
+ *
+ * @param path Path of `operator.json`
+ * @throws {ConfigError} With every problem
+ */
+export async function loadConfig(path: string): Promise<OperatorConfig> {
+  const config = await readConfig(path, operatorConfig);
+  await requireSecrets(path, natsSecretFiles(config.nats));
+  return config;
+}

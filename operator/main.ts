@@ -13,8 +13,7 @@ import { ConfigError } from "../lib/config/read_config.ts";
 import { createLogger, type Logger } from "../lib/log.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
-import type { OperatorConfig } from "./config.ts";
-import { loadConfig } from "./load_config.ts";
+import { loadConfig, type OperatorConfig } from "./config.ts";
 import { runOperator } from "./run_operator.ts";
 
 /** Nobody waits for the operator: it may look for NATS for as long as it takes. */

@@ -13,30 +13,28 @@ import {
   RECONCILE_RETRY_MIN_MS,
   RECONCILE_SLICE_MS,
 } from "../contracts/limits.ts";
-import { BucketBinder } from "./runtime/bucket_binder.ts";
+import type { LivenessBounds } from "../fleet/liveness.ts";
+import type { ResourceStore, StoreEvent } from "../fleet/stores/port.ts";
 import type { Bus, BusAdmin, WatchEvent } from "../lib/bus/port.ts";
 import { type Clock, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
-import type { GroupSource } from "./devices/group_source.ts";
-import type { LivenessBounds } from "../fleet/liveness.ts";
-import { DEVICE_BUCKETS } from "./devices/bus_documents.ts";
 import type { DeploymentWrites } from "./deployments/deployment_writes.ts";
 import { DEPLOYMENT_SOURCES, Deployments } from "./deployments/deployments.ts";
 import { DeviceReconciler } from "./devices/device_reconciler.ts";
+import { DEVICE_BUCKETS, FleetCache } from "./devices/fleet_cache.ts";
 import { FleetFeeds } from "./devices/fleet_feeds.ts";
-import { FleetView } from "./devices/fleet_view.ts";
 import type { FleetWrites } from "./devices/fleet_writes.ts";
-import { Interner } from "./runtime/interner.ts";
+import type { GroupSource } from "./devices/group_source.ts";
 import { ReleaseReconciler } from "./releases/release_reconciler.ts";
-import type { WatchSource } from "./runtime/watch_source.ts";
-import { BrokerTime } from "./runtime/broker_time.ts";
-import { ConnectionKeeper } from "./runtime/connection_keeper.ts";
+import { BucketBinder } from "./runtime/bucket_binder.ts";
+import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
+import { Interner } from "./runtime/interner.ts";
+import { WriteThrottle } from "./runtime/status_write.ts";
 import { runWatchLoop } from "./runtime/watch_loop.ts";
+import type { WatchSource } from "./runtime/watch_source.ts";
 import { WorkQueue } from "./runtime/work_queue.ts";
-import { WriteThrottle } from "./runtime/write_throttle.ts";
-import type { ResourceStore, StoreEvent } from "../fleet/stores/port.ts";
-import { TASK_SOURCES, Tasks } from "./tasks/tasks.ts";
 import type { TaskWrites } from "./tasks/task_writes.ts";
+import { TASK_SOURCES, Tasks } from "./tasks/tasks.ts";
 
 /** What an operator works with. */
 export interface OperatorOptions {
@@ -76,7 +74,7 @@ const RETRY = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS };
 export class Operator {
   readonly #options: OperatorOptions;
   readonly #clock: Clock;
-  readonly #view = new FleetView();
+  readonly #view = new FleetCache();
   readonly #time: BrokerTime;
   readonly #devices: WorkQueue;
   readonly #releases: WorkQueue;

@@ -7,13 +7,11 @@ import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../contracts/limits.ts";
+import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import type { OperatorConfig } from "./config.ts";
-import { BucketGroupSource } from "./devices/bucket_group_source.ts";
-import { deviceSpecGroups } from "./devices/device_spec_groups.ts";
-import { Operator } from "./operator.ts";
 import {
   type DeploymentWrites,
   ObservedDeploymentWrites,
@@ -21,9 +19,10 @@ import {
 } from "./deployments/deployment_writes.ts";
 import { type FleetWrites, ObservedWrites, StoreWrites } from "./devices/fleet_writes.ts";
 import { observing } from "./runtime/observe.ts";
-import { Observer } from "./runtime/observer.ts";
+import { BucketGroupSource, deviceSpecGroups } from "./devices/group_source.ts";
+import { Operator } from "./operator.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
-import { EmbeddedStore } from "../fleet/stores/embedded.ts";
+import { Observer } from "./runtime/observer.ts";
 import { ObservedTaskWrites, StoredTaskWrites, type TaskWrites } from "./tasks/task_writes.ts";
 
 /** What the program works with. */

@@ -1,8 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { DEPLOYMENT_PHASES } from "../../contracts/fleet_deployment.ts";
 import { seededRandom } from "../../tests/fakes/seeded_random.ts";
-import { type Contribution, DeploymentCounts, type ReportedState } from "./deployment_counts.ts";
-import { deploymentTargetState } from "./deployment_target.ts";
+import { type Contribution, DeploymentCounts, deploymentTargetState, type ReportedState } from "./deployment_counts.ts";
 
 function report(changes: Partial<ReportedState> = {}): ReportedState {
   return { generation: 1, phase: "ready", receivedAtMs: 1_000, ...changes };

@@ -11,12 +11,18 @@
  *
  * @module
  */
-import type { AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  candidateIdentity,
+  matchArtifact,
+  type ReleaseArtifact,
+  releaseIdentity,
+} from "../../contracts/agent_release.ts";
 import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
-import { DEVICE_INFO_SETTLE_MS, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
-import type { DesiredRelease } from "./desired_release.ts";
-import { releaseTarget } from "./release_target.ts";
+import { DEVICE_INFO_SETTLE_MS, NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
+import { place, type PlacementSubject } from "../../contracts/placement.ts";
 
 /** Where a device stands with its desired release; stands in the device's status as `desiredReason`. */
 export const DESIRED_REASONS = [
@@ -256,4 +262,75 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
     releaseRevision: spec.revision,
   };
   return { reason: "Pending", write, withdraw: false, recheckAtMs: null };
+}
+
+/** Which release decides for a device, or why none does. */
+export type DesiredRelease =
+  | { readonly kind: "release"; readonly release: AgentRelease }
+  /** Names in order, at most {@link TIED_RELEASES_MAX} of them. */
+  | { readonly kind: "tie"; readonly names: readonly string[]; readonly priority: number }
+  /** The release that decided stands in the store and cannot be read. */
+  | { readonly kind: "unreadable"; readonly name: string }
+  | { readonly kind: "none"; readonly reason: "NoGroups" | "NoRelease" };
+
+/**
+ * Selects the release that decides for a device. Costs one look at each release.
+ *
+ * @param releases All releases, in any order
+ * @param subject The device's groups and labels
+ */
+export function selectRelease(
+  releases: Iterable<AgentRelease>,
+  subject: PlacementSubject,
+): Exclude<DesiredRelease, { kind: "unreadable" }> {
+  // Without a group no release can place the device, whatever it selects.
+  if (subject.groups.length === 0) return { kind: "none", reason: "NoGroups" };
+  let best: AgentRelease | undefined;
+  let tied: string[] = [];
+  for (const release of releases) {
+    const lead = best === undefined ? 1 : release.spec.priority - best.spec.priority;
+    if (lead < 0 || !place(release.spec, subject).placed) continue;
+    if (lead > 0) tied = [];
+    tied.push(release.metadata.name);
+    best = release;
+  }
+  if (best === undefined) return { kind: "none", reason: "NoRelease" };
+  if (tied.length === 1) return { kind: "release", release: best };
+  return { kind: "tie", names: tied.sort().slice(0, TIED_RELEASES_MAX), priority: best.spec.priority };
+}
+
+/** The artifact that a device takes, and the identity that it gives the release there. */
+export interface ReleaseTarget {
+  readonly artifact: ReleaseArtifact;
+  readonly identity: string;
+  /** Identity of the artifact's bytes under the release's version and revision, wherever they are fetched from. */
+  readonly candidate: string;
+}
+
+/** One digest per spec and artifact, not one per device: a spec never changes once it is read. */
+const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
+
+/**
+ * The target of a release, or undefined when it has no artifact for the device.
+ *
+ * @param release The release
+ * @param arch Architecture that the device reports
+ * @param form Form that the device reports
+ */
+export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
+  const { version, revision, artifacts } = spec;
+  const artifact = matchArtifact(artifacts, arch, form);
+  if (artifact === undefined) return undefined;
+  let targets = KNOWN.get(spec);
+  if (targets === undefined) KNOWN.set(spec, targets = new Map());
+  let target = targets.get(artifact);
+  if (target === undefined) {
+    target = {
+      artifact,
+      identity: releaseIdentity({ version, revision, artifact }),
+      candidate: candidateIdentity({ version, revision, sha256: artifact.sha256 }),
+    };
+    targets.set(artifact, target);
+  }
+  return target;
 }

@@ -6,7 +6,7 @@
  */
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
-import { TARGET_STATES, type TargetState, targetState } from "./target_state.ts";
+import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
 /** Counts of one release. */
 export type TargetCounts = Readonly<Record<TargetState, number>> & { readonly targets: number };
@@ -123,4 +123,56 @@ function sameContribution(a: Contribution | undefined, b: Contribution | undefin
   if (a === undefined || b === undefined) return a === b;
   return a.release === b.release && a.state === b.state && a.error === b.error && a.at === b.at &&
     a.tied.length === b.tied.length && a.tied.every((name, index) => name === b.tied[index]);
+}
+
+/** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
+export const TARGET_STATES = [
+  "current",
+  "upgrading",
+  "failed",
+  "rolledBack",
+  "quarantined",
+  "lost",
+  "ineligible",
+  "pending",
+] as const;
+/** One of {@link TARGET_STATES}. */
+export type TargetState = (typeof TARGET_STATES)[number];
+
+const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
+  NoGroups: "pending",
+  NoRelease: "pending",
+  Conflict: "pending",
+  ReleaseUnreadable: "pending",
+  Quarantined: "quarantined",
+  SharedId: "pending",
+  UpToDate: "current",
+  Pending: "pending",
+  Upgrading: "upgrading",
+  Failed: "failed",
+  RolledBack: "rolledBack",
+  TooManyFailures: "failed",
+  NoDeviceInfo: "pending",
+  SourceForm: "ineligible",
+  NoArtifact: "ineligible",
+  UpdaterUnavailable: "ineligible",
+  UpdaterTooOld: "ineligible",
+  Paused: "pending",
+};
+
+/** What is looked at. */
+export type TargetFacts = Pick<DeviceStatus, "desiredRelease" | "desiredReason" | "quarantined" | "liveness">;
+
+/**
+ * The state of a device as a target, or undefined when no release decides for it.
+ *
+ * @param status The device's status
+ */
+export function targetState(status: TargetFacts): TargetState | undefined {
+  if (status.desiredRelease === undefined) return undefined;
+  if (status.quarantined) return "quarantined";
+  if (status.liveness === "Lost") return "lost";
+  const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
+  // A reason of a newer operator: the device is a target all the same.
+  return reason === undefined ? "pending" : STATE_OF_REASON[reason];
 }

@@ -1,8 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import type { DesiredReason } from "./attempt.ts";
-import { ReleaseCounts } from "./release_counts.ts";
-import { TARGET_STATES, type TargetState, targetState } from "./target_state.ts";
+import { ReleaseCounts, TARGET_STATES, type TargetState, targetState } from "./release_counts.ts";
 
 function status(reason: DesiredReason, changes: Partial<DeviceStatus> = {}): DeviceStatus {
   return {

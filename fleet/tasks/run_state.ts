@@ -13,8 +13,7 @@ import {
   type TaskRunSpec,
   type TaskRunStatus,
 } from "../../contracts/task_run.ts";
-import { acceptedCondition } from "../accepted_condition.ts";
-import { type ConditionInput, nextConditions } from "../conditions.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 
 /** Waves of a run, in the order in which they are released. */
 const WAVES = ["canaries", "others"] as const;

@@ -13,8 +13,8 @@ import {
   decideAttempt,
   type DesiredReason,
   type InfoFacts,
+  selectRelease,
 } from "../../fleet/releases/attempt.ts";
-import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import {
   type DeploymentImpact,
   DeploymentTally,

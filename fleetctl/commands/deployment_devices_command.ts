@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { type DeploymentTargetState, deploymentTargetState } from "../../fleet/deployments/deployment_target.ts";
+import { type DeploymentTargetState, deploymentTargetState } from "../../fleet/deployments/deployment_counts.ts";
 import type { DeploymentOnDevice } from "../../fleet/fleet_access.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { deploymentTargetColumns, type DeploymentTargetRow } from "../deployments/deployment_target_table.ts";

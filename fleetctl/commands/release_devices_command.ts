@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { type TargetState, targetState } from "../../fleet/releases/target_state.ts";
+import { type TargetState, targetState } from "../../fleet/releases/release_counts.ts";
 import { kebab, targetColumns } from "../devices/device_table.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import type { Invocation, Selector, TargetPhase } from "../invocation.ts";

@@ -5,7 +5,7 @@
  */
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { DeploymentTargetState } from "../../fleet/deployments/deployment_target.ts";
+import type { DeploymentTargetState } from "../../fleet/deployments/deployment_counts.ts";
 import { livenessCell } from "../devices/device_state.ts";
 import type { Reported } from "../../fleet/fleet_access.ts";
 import { age, ageOf } from "../../fleet/display/format.ts";

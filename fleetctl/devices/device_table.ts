@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { targetState } from "../../fleet/releases/target_state.ts";
+import { targetState } from "../../fleet/releases/release_counts.ts";
 import { age, ageOf } from "../../fleet/display/format.ts";
 import { type Cell, type Column, NONE } from "../render/table.ts";
 import { deviceReason, deviceState, livenessCell } from "./device_state.ts";

@@ -10,10 +10,15 @@ import { deviceId, uuid } from "../../contracts/formats.ts";
 import type { StoreEvent } from "../../fleet/stores/port.ts";
 import type { BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { FleetView } from "../devices/fleet_view.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
 import type { Interner } from "../runtime/interner.ts";
-import type { DeploymentView, ReplayedBucket } from "./deployment_view.ts";
-import { readEntry, readGeneration, readReport } from "./desired_documents.ts";
+import {
+  type DeploymentCache,
+  readEntry,
+  readGeneration,
+  readReport,
+  type ReplayedBucket,
+} from "./deployment_cache.ts";
 
 /** Who is told what to look at. */
 export interface LookAtDeployments {
@@ -29,8 +34,8 @@ export interface LookAtDeployments {
 
 /** What the feeds work with. */
 export interface DeploymentFeedsOptions {
-  readonly view: DeploymentView;
-  readonly fleet: FleetView;
+  readonly view: DeploymentCache;
+  readonly fleet: FleetCache;
   readonly interner: Interner;
   readonly look: LookAtDeployments;
   /** Told of a deployment of which an event came. */

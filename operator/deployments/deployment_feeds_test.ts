@@ -5,8 +5,8 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import { createLogger } from "../../lib/log.ts";
 import { deployment } from "../../tests/fakes/operator_samples.ts";
 import { DeploymentFeeds } from "./deployment_feeds.ts";
-import { DeploymentView } from "./deployment_view.ts";
-import { FleetView } from "../devices/fleet_view.ts";
+import { DeploymentCache } from "./deployment_cache.ts";
+import { FleetCache } from "../devices/fleet_cache.ts";
 import { Interner } from "../runtime/interner.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
@@ -14,8 +14,8 @@ const OTHER_UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a22";
 
 /** Feeds whose requests are listed. */
 class World {
-  readonly fleet = new FleetView();
-  readonly view = new DeploymentView();
+  readonly fleet = new FleetCache();
+  readonly view = new DeploymentCache();
   readonly lines: string[] = [];
   readonly feeds: DeploymentFeeds;
   #asked: string[] = [];

@@ -4,16 +4,15 @@
  * @module
  */
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { nextDeploymentStatus } from "../../fleet/deployments/deployment_status.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
-import type { DeploymentView } from "./deployment_view.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import { writeStatus, type WriteThrottle } from "../runtime/status_write.ts";
+import type { DeploymentCache } from "./deployment_cache.ts";
+import { nextDeploymentStatus } from "./deployment_status.ts";
 import type { DeploymentWrites } from "./deployment_writes.ts";
-import { writeStatus } from "../runtime/status_write.ts";
 
 /** What the reconciler works with. */
 export interface DeploymentReconcilerOptions {
-  readonly view: DeploymentView;
+  readonly view: DeploymentCache;
   readonly writes: Pick<DeploymentWrites, "writeStatus">;
   readonly time: Pick<WatchedTime, "nowMs">;
   readonly throttle: WriteThrottle;

@@ -2,13 +2,13 @@ import { assertEquals } from "@std/assert";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { deployment } from "../../tests/fakes/operator_samples.ts";
-import { WriteThrottle } from "../runtime/write_throttle.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
 import { DeploymentReconciler } from "./deployment_reconciler.ts";
-import { DeploymentView } from "./deployment_view.ts";
+import { DeploymentCache } from "./deployment_cache.ts";
 
 /** A reconciler whose writes are listed as reason of `Ready` and number of targets. */
 function world() {
-  const [clock, view, written] = [new FakeClock(), new DeploymentView(), [] as string[]];
+  const [clock, view, written] = [new FakeClock(), new DeploymentCache(), [] as string[]];
   let version = 1;
   const reconciler = new DeploymentReconciler({
     view,

@@ -15,7 +15,7 @@ import type { DesiredGeneration, FleetDeployment, FleetDeploymentStatus } from "
 import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
 import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { OBSERVED, type Observer } from "../runtime/observer.ts";
-import type { KnownDeployment } from "./deployment_view.ts";
+import type { KnownDeployment } from "./deployment_cache.ts";
 import type { NextGeneration } from "./desired_plan.ts";
 
 /** Schema version of the generation that is written. */

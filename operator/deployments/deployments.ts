@@ -9,22 +9,22 @@ import type { KvBucket, WatchEvent } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { GroupSource } from "../devices/group_source.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
-import { WriteThrottle } from "../runtime/write_throttle.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
 import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
 import { DeploymentFeeds } from "./deployment_feeds.ts";
 import { DeploymentReconciler } from "./deployment_reconciler.ts";
-import { DeploymentView } from "./deployment_view.ts";
+import { DeploymentCache } from "./deployment_cache.ts";
 import type { DeploymentWrites } from "./deployment_writes.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
-import type { FleetView } from "../devices/fleet_view.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
 import type { Interner } from "../runtime/interner.ts";
 import type { FollowSource } from "../runtime/watch_source.ts";
 
 /** What it works with. */
 export interface DeploymentsOptions {
-  readonly fleet: FleetView;
+  readonly fleet: FleetCache;
   readonly store: ResourceStore;
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
   readonly writes: DeploymentWrites;
@@ -53,7 +53,7 @@ const PLACED_MARK = "=";
 /** Places deployments. */
 export class Deployments {
   readonly #options: DeploymentsOptions;
-  readonly #view = new DeploymentView();
+  readonly #view = new DeploymentCache();
   readonly #feeds: DeploymentFeeds;
   readonly #desired: DesiredStateReconciler;
   readonly #devices: WorkQueue;

@@ -10,24 +10,23 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { DEPLOYMENT_REREAD_MS, DESIRED_ENTRIES_MAX, LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { GroupSource } from "../devices/group_source.ts";
-import { type DesiredPlan, firstGeneration, type HeldDesired, nextGeneration, planEntries } from "./desired_plan.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
-import type { DeploymentView } from "./deployment_view.ts";
-import type { DeploymentWrites } from "./deployment_writes.ts";
-import { type FleetView, isSameSpec } from "../devices/fleet_view.ts";
+import { type FleetCache, isSameSpec } from "../devices/fleet_cache.ts";
+import { type GroupSource, isAsSeen } from "../devices/group_source.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import { isAsSeen } from "../devices/seen_device.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
+import type { DeploymentCache } from "./deployment_cache.ts";
+import type { DeploymentWrites } from "./deployment_writes.ts";
+import { type DesiredPlan, firstGeneration, type HeldDesired, nextGeneration, planEntries } from "./desired_plan.ts";
 
 /** What the reconciler works with. */
 export interface DesiredStateReconcilerOptions {
-  readonly fleet: FleetView;
-  readonly view: DeploymentView;
+  readonly fleet: FleetCache;
+  readonly view: DeploymentCache;
   readonly store: Pick<ResourceStore, "get">;
   readonly writes: DeploymentWrites;
   readonly groups: Pick<GroupSource, "groupsOf" | "read">;
@@ -170,7 +169,7 @@ export class DesiredStateReconciler {
     onWritten(written.revision);
   }
 
-  #putEntry(id: string, token: string, entry: Parameters<DeploymentView["putEntry"]>[2]): void {
+  #putEntry(id: string, token: string, entry: Parameters<DeploymentCache["putEntry"]>[2]): void {
     const { onDeployment, view } = this.#options;
     if (!view.putEntry(id, token, entry)) return;
     const name = view.nameOf(token);

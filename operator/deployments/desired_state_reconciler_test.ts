@@ -3,30 +3,28 @@ import { BUCKET_SPECS, BUCKETS, deploymentStatusKey, desiredStateFilter } from "
 import { FleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import { silentLogger } from "../../lib/log.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
 import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
 import { deployment } from "../../tests/fakes/operator_samples.ts";
 import { ScriptedDevice } from "../../tests/fakes/scripted_device.ts";
-import { deviceSpecGroups } from "../devices/device_spec_groups.ts";
-import type { GroupSource } from "../devices/group_source.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { holdDocument } from "../devices/bus_documents.ts";
-import { DeploymentFeeds } from "./deployment_feeds.ts";
-import { DeploymentView } from "./deployment_view.ts";
-import { type DeploymentWrites, ObservedDeploymentWrites, StoredDeploymentWrites } from "./deployment_writes.ts";
-import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
-import { FleetView } from "../devices/fleet_view.ts";
+import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
+import { FleetCache, holdDocument } from "../devices/fleet_cache.ts";
+import { deviceSpecGroups, type GroupSource } from "../devices/group_source.ts";
 import { Interner } from "../runtime/interner.ts";
 import { Observer } from "../runtime/observer.ts";
+import { DeploymentCache } from "./deployment_cache.ts";
+import { DeploymentFeeds } from "./deployment_feeds.ts";
+import { type DeploymentWrites, ObservedDeploymentWrites, StoredDeploymentWrites } from "./deployment_writes.ts";
+import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 
 /** A reconciler over buckets in memory; its view is what a test reads into it. */
 class World {
   readonly clock = new FakeClock();
-  readonly fleet = new FleetView();
-  readonly view = new DeploymentView();
+  readonly fleet = new FleetCache();
+  readonly view = new DeploymentCache();
   readonly store: EmbeddedStore;
   readonly bus: MemoryBus;
   readonly feeds: DeploymentFeeds;

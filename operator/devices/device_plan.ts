@@ -7,16 +7,20 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import type { ConditionInput } from "../../fleet/conditions.ts";
+import { judgeLiveness, type LivenessBounds } from "../../fleet/liveness.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
   decideAttempt,
+  type DesiredRelease,
   type IntentFacts,
+  releaseTarget,
+  selectRelease,
   type UpgradeFacts,
 } from "../../fleet/releases/attempt.ts";
-import type { ConditionInput } from "../../fleet/conditions.ts";
-import { type DesiredRelease, selectRelease } from "../../fleet/releases/desired_release.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import {
   type DesiredReport,
   type InfoMembers,
@@ -25,10 +29,7 @@ import {
   type UpgradeReport,
 } from "./device_status.ts";
 import { nextFailures } from "./failures.ts";
-import { judgeLiveness, type LivenessBounds } from "../../fleet/liveness.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
-import { releaseTarget } from "../../fleet/releases/release_target.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 
 /** What a device info says, and when the broker received it. */
 export type InfoReport = InfoMembers & { readonly receivedAtMs: number };

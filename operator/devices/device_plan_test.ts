@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
-import { holdDocument } from "./bus_documents.ts";
+import { holdDocument } from "./fleet_cache.ts";
 import { Interner } from "../runtime/interner.ts";
 import { planDevice } from "./device_plan.ts";
 

@@ -13,28 +13,34 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { LOST_RACE_PAUSE_MS, RELEASE_REREAD_MS } from "../../contracts/limits.ts";
+import type { LivenessBounds } from "../../fleet/liveness.ts";
+import type { AttemptContent } from "../../fleet/releases/attempt.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { GroupSource } from "./group_source.ts";
-import type { AttemptContent } from "../../fleet/releases/attempt.ts";
-import { type DeviceFacts, type DevicePlan, planDevice } from "./device_plan.ts";
-import type { LivenessBounds } from "../../fleet/liveness.ts";
-import { isShared } from "./shared_id.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
-import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument, holdDocument } from "./bus_documents.ts";
-import { type DeviceRecord, type FleetView, isSameSpec } from "./fleet_view.ts";
-import type { FleetWrites } from "./fleet_writes.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { Interner } from "../runtime/interner.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import { isAsSeen } from "./seen_device.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
+import type { WriteThrottle } from "../runtime/status_write.ts";
+import { type DeviceFacts, type DevicePlan, planDevice } from "./device_plan.ts";
+import {
+  DEVICE_BUCKETS,
+  type DeviceBucket,
+  type DeviceRecord,
+  type FleetCache,
+  type HeldDocument,
+  holdDocument,
+  isSameSpec,
+} from "./fleet_cache.ts";
+import type { FleetWrites } from "./fleet_writes.ts";
+import { type GroupSource, isAsSeen } from "./group_source.ts";
+import { isShared } from "./shared_id.ts";
 
 /** What the reconciler works with. */
 export interface DeviceReconcilerOptions {
-  readonly view: FleetView;
+  readonly view: FleetCache;
   readonly store: Pick<ResourceStore, "get">;
   readonly bucket: (name: DeviceBucket) => Promise<KvBucket>;
   readonly writes: FleetWrites;

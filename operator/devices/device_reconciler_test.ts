@@ -2,21 +2,20 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import { releaseTarget } from "../../fleet/releases/attempt.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
-import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
 import { ScriptedDevice } from "../../tests/fakes/scripted_device.ts";
-import { deviceSpecGroups } from "./device_spec_groups.ts";
-import { releaseTarget } from "../../fleet/releases/release_target.ts";
-import { WriteThrottle } from "../runtime/write_throttle.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { type DeviceBucket, holdDocument } from "./bus_documents.ts";
-import { DeviceReconciler, type DeviceReconcilerOptions } from "./device_reconciler.ts";
-import { FleetView } from "./fleet_view.ts";
-import { type FleetWrites, StoreWrites } from "./fleet_writes.ts";
+import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
 import { Interner } from "../runtime/interner.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
+import { DeviceReconciler, type DeviceReconcilerOptions } from "./device_reconciler.ts";
+import { type DeviceBucket, FleetCache, holdDocument } from "./fleet_cache.ts";
+import { type FleetWrites, StoreWrites } from "./fleet_writes.ts";
+import { deviceSpecGroups } from "./group_source.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30_000, staleAfterMs: 120_000, lostAfterMs: 1_000_000 };
 const RELEASE = release({ name: "stable" });
@@ -24,7 +23,7 @@ const RELEASE = release({ name: "stable" });
 /** A reconciler over buckets in memory; its view is what a test reads into it, its writes are listed in order. */
 class World {
   readonly clock = new FakeClock();
-  readonly view = new FleetView();
+  readonly view = new FleetCache();
   readonly order: string[] = [];
   readonly store: EmbeddedStore;
   readonly reconciler: DeviceReconciler;

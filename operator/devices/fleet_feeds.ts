@@ -10,12 +10,17 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId } from "../../contracts/formats.ts";
+import type { StoreEvent } from "../../fleet/stores/port.ts";
 import type { BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { StoreEvent } from "../../fleet/stores/port.ts";
-import { type DeviceBucket, type HeldDocument, holdDocument } from "./bus_documents.ts";
-import type { DeviceRecord, FleetView } from "./fleet_view.ts";
 import type { Interner } from "../runtime/interner.ts";
+import {
+  type DeviceBucket,
+  type DeviceRecord,
+  type FleetCache,
+  type HeldDocument,
+  holdDocument,
+} from "./fleet_cache.ts";
 
 /** Who is told what to look at. */
 export interface LookAgain {
@@ -29,7 +34,7 @@ export interface LookAgain {
 
 /** What the feeds work with. */
 export interface FleetFeedsOptions {
-  readonly view: FleetView;
+  readonly view: FleetCache;
   readonly interner: Interner;
   readonly look: LookAgain;
   readonly log: Logger;

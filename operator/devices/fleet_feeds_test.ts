@@ -4,14 +4,13 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
-import type { DeviceBucket } from "./bus_documents.ts";
-import { FleetFeeds } from "./fleet_feeds.ts";
-import { FleetView } from "./fleet_view.ts";
 import { Interner } from "../runtime/interner.ts";
+import { type DeviceBucket, FleetCache } from "./fleet_cache.ts";
+import { FleetFeeds } from "./fleet_feeds.ts";
 
 /** Feeds whose requests are listed. */
 class World {
-  readonly view = new FleetView();
+  readonly view = new FleetCache();
   readonly feeds: FleetFeeds;
   /** Devices whose placement was asked for, ever. */
   readonly placements: string[] = [];

@@ -3,16 +3,15 @@
  *
  * @module
  */
-import { nextReleaseStatus } from "../../fleet/releases/release_status.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
-import type { FleetView } from "../devices/fleet_view.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
 import type { FleetWrites } from "../devices/fleet_writes.ts";
-import { writeStatus } from "../runtime/status_write.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import { writeStatus, type WriteThrottle } from "../runtime/status_write.ts";
+import { nextReleaseStatus } from "./releases.ts";
 
 /** What the reconciler works with. */
 export interface ReleaseReconcilerOptions {
-  readonly view: FleetView;
+  readonly view: FleetCache;
   readonly writes: FleetWrites;
   readonly time: Pick<WatchedTime, "nowMs">;
   readonly throttle: WriteThrottle;

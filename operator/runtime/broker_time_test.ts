@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { BrokerTime } from "./broker_time.ts";
+import { BrokerTime } from "./connection_keeper.ts";
 
 Deno.test("the broker's time runs on by the monotonic clock, whatever the own wall clock does", async () => {
   const clock = new FakeClock(1_000_000);

@@ -5,8 +5,7 @@ import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../tests/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
-import { BrokerTime } from "./broker_time.ts";
-import { ConnectionKeeper } from "./connection_keeper.ts";
+import { BrokerTime, ConnectionKeeper } from "./connection_keeper.ts";
 
 interface World {
   readonly clock: FakeClock;

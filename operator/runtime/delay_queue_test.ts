@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { DelayQueue } from "./delay_queue.ts";
+import { DelayQueue } from "./work_queue.ts";
 
 function drain(queue: DelayQueue<string>, nowMs: number): string[] {
   const keys: string[] = [];

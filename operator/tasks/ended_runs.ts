@@ -13,7 +13,7 @@ import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import { historyRecord, lateFromMs } from "../../fleet/tasks/history.ts";
 import { loadManifest } from "../../fleet/tasks/plan.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
+import type { WriteThrottle } from "../runtime/status_write.ts";
 import { firstOf, soonest } from "./bounded_steps.ts";
 import { goneRunRecord } from "./gone_run_record.ts";
 import { RunRecords } from "./run_records.ts";

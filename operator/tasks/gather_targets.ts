@@ -16,10 +16,9 @@ import {
   type TargetCandidate,
   TargetCollector,
 } from "../../fleet/tasks/targets.ts";
-import { holdDocument } from "../devices/bus_documents.ts";
-import type { DeviceRecord } from "../devices/fleet_view.ts";
-import { Interner } from "../runtime/interner.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
+import { type DeviceRecord, holdDocument } from "../devices/fleet_cache.ts";
+import { Interner } from "../runtime/interner.ts";
 import { groupsUnknown, type TaskContext } from "./task_context.ts";
 
 /** What gathering works with. */

@@ -12,7 +12,7 @@ import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
 import { isNewerRecord } from "../../fleet/tasks/history.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
+import type { WriteThrottle } from "../runtime/status_write.ts";
 import type { TaskContext } from "./task_context.ts";
 
 /** A record as it is stored. */

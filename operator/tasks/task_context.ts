@@ -12,8 +12,8 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { GroupAnswers, GroupSource } from "../devices/group_source.ts";
 import { isAuthorized } from "../../fleet/tasks/run_state.ts";
-import type { FleetView } from "../devices/fleet_view.ts";
-import type { WatchedTime } from "../runtime/broker_time.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import type { IntentIndex } from "./intent_index.ts";
 import type { RunView } from "./run_view.ts";
@@ -21,7 +21,7 @@ import type { TaskWrites } from "./task_writes.ts";
 
 /** What the parts that work on runs share. */
 export interface TaskContext {
-  readonly fleet: FleetView;
+  readonly fleet: FleetCache;
   readonly runs: RunView;
   readonly intents: IntentIndex;
   readonly store: Pick<ResourceStore, "get" | "list" | "changes">;

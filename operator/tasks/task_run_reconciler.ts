@@ -22,8 +22,7 @@ import {
   type WaveCounts,
 } from "../../fleet/tasks/run_state.ts";
 import { OBSERVED } from "../runtime/observer.ts";
-import { writeStatus } from "../runtime/status_write.ts";
-import type { WriteThrottle } from "../runtime/write_throttle.ts";
+import { writeStatus, type WriteThrottle } from "../runtime/status_write.ts";
 import { firstOf, soonest } from "./bounded_steps.ts";
 import type { EndedRuns } from "./ended_runs.ts";
 import { releaseWave } from "./intent_release.ts";

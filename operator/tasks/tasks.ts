@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { WatchEvent } from "../../lib/bus/port.ts";
 import type { FollowSource } from "../runtime/watch_source.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
-import { WriteThrottle } from "../runtime/write_throttle.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
 import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
 import { EndedRuns } from "./ended_runs.ts";
 import { IntentIndex } from "./intent_index.ts";

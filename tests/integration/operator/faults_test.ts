@@ -1,13 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
-import { runOperator } from "../../../operator/run_operator.ts";
-import { BucketGroupSource } from "../../../operator/devices/bucket_group_source.ts";
-import type { GroupSource } from "../../../operator/devices/group_source.ts";
 import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { BucketGroupSource, type GroupSource } from "../../../operator/devices/group_source.ts";
+import { runOperator } from "../../../operator/run_operator.ts";
 import { type Fault, FaultyBus } from "../../fakes/faulty_bus.ts";
 import { MemoryBroker, type MemoryBus } from "../../fakes/memory_bus.ts";
 import { ScriptedDevice } from "../../fakes/scripted_device.ts";

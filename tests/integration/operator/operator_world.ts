@@ -20,7 +20,7 @@ import type { ResourceKind } from "../../../contracts/resource.ts";
 import type { Bus, BusAdmin } from "../../../lib/bus/port.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { Operator, type OperatorOptions } from "../../../operator/operator.ts";
 import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
 import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";

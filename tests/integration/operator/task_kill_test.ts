@@ -5,7 +5,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
 import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";

@@ -4,7 +4,7 @@ import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { BucketGroupSource } from "../../../operator/devices/bucket_group_source.ts";
+import { BucketGroupSource } from "../../../operator/devices/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { StoreEvent } from "../../../fleet/stores/port.ts";
 import { info as deviceInfo } from "../../golden/fleet_documents.ts";

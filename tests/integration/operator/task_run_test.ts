@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../fakes/scripted_system.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";

@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetView } from "../../../operator/devices/fleet_view.ts";
-import { WriteThrottle } from "../../../operator/runtime/write_throttle.ts";
+import { FleetCache } from "../../../operator/devices/fleet_cache.ts";
+import { WriteThrottle } from "../../../operator/runtime/status_write.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { EndedRuns } from "../../../operator/tasks/ended_runs.ts";
 import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
@@ -27,7 +27,7 @@ async function world() {
   const bucket = (name: BucketName) => bus.bucket(name);
   const store = new EmbeddedStore(await bucket(BUCKETS.resources), { nowMs: () => clock.nowMs() });
   const context: TaskContext = {
-    fleet: new FleetView(),
+    fleet: new FleetCache(),
     runs: new RunView(),
     intents: new IntentIndex({ onIntent: () => {}, share: (id) => id, log: silentLogger }),
     store,

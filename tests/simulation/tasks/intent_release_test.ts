@@ -4,9 +4,9 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { RELEASE_BATCH } from "../../../contracts/limits.ts";
 import type { TaskRun } from "../../../contracts/task_run.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/device_spec_groups.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetView } from "../../../operator/devices/fleet_view.ts";
+import { FleetCache } from "../../../operator/devices/fleet_cache.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
 import { type ReleasedRun, releaseWave } from "../../../operator/tasks/intent_release.ts";
@@ -26,7 +26,7 @@ async function world(deviceCount: number) {
   const bus = broker.connect();
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
   const ids = Array.from({ length: deviceCount }, (_, index) => `d${String(index).padStart(3, "0")}`);
-  const fleet = new FleetView();
+  const fleet = new FleetCache();
   for (const id of ids) {
     const created = await store.create("Device", { name: id, labels: {}, spec: { groups: ["edge"] } });
     if (created.ok) fleet.putDevice(created.resource);

@@ -7,13 +7,12 @@
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../contracts/limits.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
-import { holdDocument } from "../../../operator/devices/bus_documents.ts";
-import { FleetView } from "../../../operator/devices/fleet_view.ts";
-import { Interner } from "../../../operator/runtime/interner.ts";
-import { WriteThrottle } from "../../../operator/runtime/write_throttle.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
+import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
+import { Interner } from "../../../operator/runtime/interner.ts";
+import { WriteThrottle } from "../../../operator/runtime/status_write.ts";
 import { EndedRuns } from "../../../operator/tasks/ended_runs.ts";
 import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
 import { RunView } from "../../../operator/tasks/run_view.ts";
@@ -34,7 +33,7 @@ export class ModelOperator {
   readonly #groups: GroupAnswers;
   /** Groups as it saw them last. */
   readonly #told = new Map<string, readonly string[]>();
-  readonly #fleet = new FleetView();
+  readonly #fleet = new FleetCache();
   readonly #interner = new Interner();
   readonly #runs = new RunView();
   readonly #intents: IntentIndex;

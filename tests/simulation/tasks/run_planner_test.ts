@@ -2,12 +2,11 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { TASK_DEADLINE_MAX_S } from "../../../contracts/limits.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { holdDocument } from "../../../operator/devices/bus_documents.ts";
-import { FleetView } from "../../../operator/devices/fleet_view.ts";
-import { Interner } from "../../../operator/runtime/interner.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
+import { Interner } from "../../../operator/runtime/interner.ts";
 import { planRun } from "../../../operator/tasks/run_planner.ts";
 import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";
@@ -25,7 +24,7 @@ async function planner(devices: readonly string[]) {
   const bus = broker.connect();
   const bucket = (name: BucketName) => bus.bucket(name);
   const store = new EmbeddedStore(await bucket(BUCKETS.resources));
-  const fleet = new FleetView();
+  const fleet = new FleetCache();
   const interner = new Interner();
   /** What a device says of itself, and what the operator has heard of it. */
   const say = async (name: string, capabilities: string[] | undefined, isHeard = true) => {

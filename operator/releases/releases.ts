@@ -5,10 +5,9 @@
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { acceptedCondition } from "../accepted_condition.ts";
-import { type ConditionInput, nextConditions } from "../conditions.ts";
-import type { LatestError } from "../latest_errors.ts";
-import type { TargetCounts } from "./release_counts.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
+import type { LatestError } from "../../fleet/latest_errors.ts";
+import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
 
 /** What a release's status is made of. */
 export interface ReleaseStatusFacts {

@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { INTERNED_TEXTS_MAX } from "../../contracts/limits.ts";
 import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { digest } from "../../tests/fakes/operator_samples.ts";
-import { type DeviceBucket, holdDocument } from "./bus_documents.ts";
+import { type DeviceBucket, holdDocument } from "./fleet_cache.ts";
 import { Interner } from "../runtime/interner.ts";
 
 const A1 = "00000000-0000-4000-8000-000000000001";

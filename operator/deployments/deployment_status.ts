@@ -5,10 +5,9 @@
  */
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { acceptedCondition } from "../accepted_condition.ts";
-import { type ConditionInput, nextConditions } from "../conditions.ts";
-import type { DeploymentFigures } from "./deployment_counts.ts";
-import type { LatestError } from "../latest_errors.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
+import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
+import type { LatestError } from "../../fleet/latest_errors.ts";
 
 /** What a deployment's status is made of. */
 export interface DeploymentStatusFacts {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { WriteThrottle } from "./write_throttle.ts";
+import { WriteThrottle } from "./status_write.ts";
 
 Deno.test("an object may be written once per interval, each by its own time", async () => {
   const clock = new FakeClock();

@@ -2,8 +2,8 @@ import { assertEquals } from "@std/assert";
 import { agentReleaseStatus } from "../../contracts/agent_release.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
-import type { TargetCounts } from "./release_counts.ts";
-import { nextReleaseStatus, type ReleaseStatusFacts } from "./release_status.ts";
+import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
+import { nextReleaseStatus, type ReleaseStatusFacts } from "./releases.ts";
 
 const NOW = Date.UTC(2026, 5, 1);
 const NONE = { current: 0, upgrading: 0, failed: 0, rolledBack: 0, quarantined: 0, lost: 0, ineligible: 0, pending: 0 };
