@@ -1,27 +1,27 @@
 /**
- * Bounded reading of a connection.
+ * Reading and writing a connection or file in full.
  *
  * @module
  */
 
-/** What can be read: a connection or a file of the runtime. */
+/** A connection or an open file. */
 export interface ByteReader {
-  /** Bytes read into the buffer, or null at the end. */
+  /** Returns the number of bytes read, or null at the end. */
   read(buffer: Uint8Array): Promise<number | null>;
 }
 
-/** First read, in bytes: most messages fit into it. */
+/** Most messages, and most files in /proc, fit in one page. */
 const FIRST_READ_BYTES = 4_096;
 
 /**
- * Reads until the other side has ended.
+ * Reads to the end of the stream.
  *
- * @param reader The connection
- * @param maxBytes Most bytes
- * @returns all bytes, or null as soon as there are more than `maxBytes`
+ * @param expectedBytes Sizes the first buffer; the stream may be shorter or longer
+ * @returns null as soon as there are more than `maxBytes`
  */
-export async function readToEnd(reader: ByteReader, maxBytes: number): Promise<Uint8Array | null> {
-  let buffer = new Uint8Array(Math.min(FIRST_READ_BYTES, maxBytes + 1));
+export async function readToEnd(reader: ByteReader, maxBytes: number, expectedBytes = 0): Promise<Uint8Array | null> {
+  // The extra byte detects the end of the stream, or that it exceeds the limit.
+  let buffer = new Uint8Array(Math.min(Math.max(expectedBytes, FIRST_READ_BYTES), maxBytes) + 1);
   let length = 0;
   while (true) {
     const count = await reader.read(buffer.subarray(length));
@@ -36,12 +36,6 @@ export async function readToEnd(reader: ByteReader, maxBytes: number): Promise<U
   }
 }
 
-/**
- * Writes all bytes.
- *
- * @param writer The connection
- * @param bytes What to write
- */
 export async function writeAll(
   writer: { write(bytes: Uint8Array): Promise<number> },
   bytes: Uint8Array,

@@ -1,5 +1,5 @@
 /**
- * Time as a port, bounded waiting, and pauses between tries.
+ * The clock port, deadlines and backoff.
  *
  * @module
  */
@@ -10,12 +10,12 @@ import { TIMER_MAX_MS } from "../contracts/limits.ts";
 export interface Clock {
   /** Wall clock, in ms since the epoch. */
   nowMs(): number;
-  /** A clock that never runs back, in ms since an arbitrary start. */
+  /** A clock that never goes backwards, in ms since an arbitrary start. */
   monotonicMs(): number;
   /**
-   * Waits. Rejects with the signal's reason when it aborts, also when it has done so before the call.
+   * Waits. Rejects with the signal's reason if it aborts or has already aborted.
    *
-   * @param ms How long; 0 and less still yields to other work
+   * @param ms Duration; 0 or less still yields to other work
    */
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }
@@ -57,13 +57,13 @@ export interface DeadlineOptions {
   readonly signal?: AbortSignal;
   /** Code of the error. Default `E_DEADLINE`. */
   readonly code?: string;
-  /** Default `environment`: what is bounded by time is mostly another party. */
+  /** Default `environment`: a timeout is usually another party's fault. */
   readonly failureClass?: FailureClass;
 }
 
 /**
- * Runs something for at most a time. At the deadline its signal aborts and the call rejects at once, whether or not the
- * work heeds the signal; what the work does afterwards is ignored.
+ * Runs work with a time limit. At the deadline its signal aborts and the call rejects at once, even if the work ignores
+ * the signal; any later result is discarded.
  *
  * @param timeoutMs How long it may take
  * @param what What is bounded, for the message: "connect to the registry"
@@ -114,8 +114,8 @@ export interface BackoffOptions {
 }
 
 /**
- * The pause before a try: full jitter, so that clients that failed together do not come back together. The ceiling
- * doubles with each failed try from `minMs` to `maxMs`; the pause is anywhere between 0 and the ceiling.
+ * The delay before a retry, with full jitter so that clients that failed together do not retry together. The ceiling
+ * doubles with each failure from `minMs` to `maxMs`; the delay is uniform between 0 and the ceiling.
  *
  * @param failures Failed tries so far, less one: 0 for the pause after the first failure
  * @param options Ceilings and randomness

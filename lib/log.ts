@@ -1,9 +1,8 @@
 /**
- * Structured log: a constant message, and fields that say the rest.
+ * Structured logging: a constant message plus fields.
  *
- * Lines are JSON objects `{"time", "level", "message", …fields}`, or one readable line each on a terminal. A line is
- * bounded whatever is put into it, and never carries a secret: fields that are named like one are replaced, and so is
- * the login part of a URL (DESIGN 6, Logs; issue 3).
+ * Lines are JSON objects `{"time", "level", "message", …fields}`, or readable text on a terminal. Their size is
+ * bounded. Fields named like secrets, and credentials in URLs, are redacted.
  *
  * @module
  */
@@ -12,32 +11,32 @@ import { LOG_FIELD_MAX_CHARS, LOG_STATES_MAX } from "../contracts/limits.ts";
 import { type Clock, systemClock } from "./deadline.ts";
 import { humanLine, jsonLine, loggable, withoutUrlLogin } from "./log_format.ts";
 
-/** Levels, from chatty to grave. */
+/** Levels, from least to most severe. */
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const;
 /** One of {@link LOG_LEVELS}. */
 export type LogLevel = (typeof LOG_LEVELS)[number];
-/** What a line says besides its message. `undefined` leaves a field out; an error becomes its text and code. */
+/** The fields of a line. `undefined` omits a field; an error becomes its message and code. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
-/** Where a program says what it does. */
+/** A structured logger. */
 export interface Logger {
-  /** For whoever looks for a fault. */
+  /** Detail for troubleshooting. */
   debug(message: string, fields?: LogFields): void;
-  /** What a person on call wants to have read afterwards. */
+  /** A normal event worth recording. */
   info(message: string, fields?: LogFields): void;
-  /** What may need a hand if it goes on. */
+  /** A problem that needs attention if it persists. */
   warn(message: string, fields?: LogFields): void;
-  /** What needs a hand. */
+  /** A problem that needs attention. */
   error(message: string, fields?: LogFields): void;
   /** A logger whose lines all carry the given fields. */
   child(fields: LogFields): Logger;
   /**
-   * Logs a state when it differs from the last one of the same key, and counts it otherwise; the next change carries
-   * the count as `suppressed`. Pass only fields that make it another state: no counters, no times.
+   * Logs a state only when it differs from the last one for the same key; the next change reports the number of repeats
+   * as `suppressed`.
    *
-   * @param key What is in a state: "nats", "updater"
+   * @param key The subject: "nats", "updater"
    * @param message The state
-   * @param fields What belongs to it
+   * @param fields Part of the state's identity, so no counters or times
    * @param level Default `info`
    */
   state(key: string, message: string, fields?: LogFields, level?: LogLevel): void;
@@ -45,7 +44,7 @@ export interface Logger {
 
 /** Options of {@link createLogger}. */
 export interface LoggerOptions {
-  /** Takes one line without its line end. Default standard error. */
+  /** Receives each line without its line ending. Default standard error. */
   readonly sink?: (line: string) => void;
   /** Default `human` when standard error is a terminal, else `json`. */
   readonly format?: "json" | "human";
@@ -76,13 +75,13 @@ interface Core {
 
 const ENCODER = new TextEncoder();
 
-/** Writes to standard error at once, so that the last line before an end is not lost; a closed one is not an error. */
+/** Writes synchronously, so that the last line before an exit is not lost. */
 function standardErrorSink(line: string): void {
   const bytes = ENCODER.encode(`${line}\n`);
   try {
     for (let written = 0; written < bytes.byteLength;) written += Deno.stderr.writeSync(bytes.subarray(written));
   } catch {
-    // Nothing is left to tell it to.
+    // Standard error is closed.
   }
 }
 
@@ -120,7 +119,7 @@ class CoreLogger implements Logger {
     const owner = `${JSON.stringify(loggable(this.#fields))} ${key}`;
     const identity = `${level} ${message} ${JSON.stringify(loggable(fields))}`;
     const last = states.get(owner);
-    // Deleting first moves the key to the end, which makes the first key of the map the one to forget.
+    // Deleting first moves the key to the end, so the first key is the least recently used.
     states.delete(owner);
     if (last?.identity === identity) {
       last.suppressed++;
@@ -137,13 +136,13 @@ class CoreLogger implements Logger {
     const { clock, lowest, render, sink } = this.#core;
     if (LOG_LEVELS.indexOf(level) < lowest) return;
     const time = new Date(clock.nowMs()).toISOString();
-    const said = bounded(withoutUrlLogin(message), LOG_FIELD_MAX_CHARS);
-    sink(render(time, level, said, loggable({ ...this.#fields, ...fields })));
+    const text = bounded(withoutUrlLogin(message), LOG_FIELD_MAX_CHARS);
+    sink(render(time, level, text, loggable({ ...this.#fields, ...fields })));
   }
 }
 
 /**
- * Makes a logger.
+ * Creates a logger.
  *
  * @param options Sink, format, level, clock, fields
  */
@@ -162,5 +161,5 @@ export function createLogger(options: LoggerOptions = {}): Logger {
   return new CoreLogger(core, fields);
 }
 
-/** A logger that says nothing. */
+/** A logger that discards everything. */
 export const silentLogger: Logger = createLogger({ sink: () => {}, format: "json" });

@@ -1,5 +1,6 @@
 /**
- * The two forms of a log line. Neither lets a text from outside forge lines or steer the terminal that shows the log.
+ * Formats log lines. Values are bounded in size, depth and cost, secrets are redacted, and untrusted text can neither
+ * forge a line nor control the terminal.
  *
  * @module
  */
@@ -16,19 +17,12 @@ import { printable } from "./printable.ts";
 
 const COLOURS: Readonly<Record<string, string>> = { debug: "90", info: "32", warn: "33", error: "31" };
 
-/** Fields may not replace what the line itself says. */
+/** A field must not overwrite the line's own keys. */
 function renamed(name: string): string {
   return name === "time" || name === "level" || name === "message" ? `_${name}` : name;
 }
 
-/**
- * A line for machines: one JSON object.
- *
- * @param time RFC 3339
- * @param level Level
- * @param message Constant message
- * @param fields Fields that are fit to be logged
- */
+/** One JSON object. `fields` must come from {@link loggable}. */
 export function jsonLine(time: string, level: string, message: string, fields: Record<string, unknown>): string {
   const named = Object.entries(fields).map(([name, value]) => [renamed(name), value]);
   return printable(JSON.stringify({ time, level, message, ...Object.fromEntries(named) }));
@@ -40,15 +34,7 @@ function shown(value: unknown): string {
   return /^[^\s"=]+$/.test(text) ? text : JSON.stringify(text);
 }
 
-/**
- * A line for people: time of day, level, message, `name=value` pairs.
- *
- * @param time RFC 3339
- * @param level Level
- * @param message Constant message
- * @param fields Fields that are fit to be logged
- * @param colour Whether escape sequences colour it
- */
+/** Time of day, level, message and `name=value` pairs. `time` is RFC 3339. */
 export function humanLine(
   time: string,
   level: string,
@@ -67,16 +53,12 @@ const SECRET_NAME_REGEXP = /passw|token|secret|authorization|credential|cookie|p
 const URL_LOGIN_REGEXP = /:\/\/[^\s/@]+@/g;
 const REDACTED = "[redacted]";
 
-/**
- * Removes the login part of every URL in a text.
- *
- * @param text The text
- */
+/** Redacts the credentials of every URL in the text. */
 export function withoutUrlLogin(text: string): string {
   return text.includes("@") ? text.replaceAll(URL_LOGIN_REGEXP, `://${REDACTED}@`) : text;
 }
 
-/** Cuts before it searches, so that a huge text costs no more than a long one. */
+/** Truncates before searching, to bound the cost. */
 function loggableText(text: string): string {
   return bounded(withoutUrlLogin(bounded(text, 2 * LOG_FIELD_MAX_CHARS)), LOG_FIELD_MAX_CHARS);
 }
@@ -145,18 +127,14 @@ function loggableMembers(value: object, depth: number, budget: Budget): Record<s
   return Object.fromEntries(result);
 }
 
-/** Shows a value as a cut text when its JSON is longer than a field may be. */
+/** Replaces an oversized object with its truncated JSON. */
 function boundedJson(value: unknown): unknown {
   if (typeof value !== "object" || value === null) return value;
   const json = JSON.stringify(value);
   return json.length <= LOG_FIELD_MAX_CHARS ? value : bounded(json, LOG_FIELD_MAX_CHARS);
 }
 
-/**
- * The fields of a line, fit to be logged.
- *
- * @param fields Any values
- */
+/** Bounds and redacts the fields of a line. */
 export function loggable(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const result: [string, unknown][] = [];
   for (const [name, value] of Object.entries(fields)) {

@@ -1,5 +1,5 @@
 /**
- * Makes foreign text safe to print: what a device reports may hold escape sequences that a terminal would obey.
+ * Makes untrusted text safe to print: a device's report may contain terminal escape sequences.
  *
  * @module
  */
@@ -15,9 +15,7 @@ function escaped(character: string): string {
 }
 
 /**
- * The text on one line, with control characters written out.
- *
- * @param text Any text
+ * The text on one line, with control characters escaped.
  *
  * @example
  * ```ts
@@ -31,25 +29,17 @@ export function printable(text: string): string {
   return text.replace(UNPRINTABLE_REGEXP, escaped);
 }
 
-/**
- * JSON text for people and programs: indented, ending in a line feed, and safe to print.
- *
- * @param value A JSON value
- */
+/** Indented JSON with a final line feed, safe to print. */
 export function printableJson(value: unknown): string {
   return `${unprintableEscaped(JSON.stringify(value, null, 2))}\n`;
 }
 
-/**
- * JSON text on one line, ending in a line feed, and safe to print.
- *
- * @param value A JSON value
- */
+/** One line of JSON with a final line feed, safe to print. */
 export function printableJsonLine(value: unknown): string {
   return `${unprintableEscaped(JSON.stringify(value))}\n`;
 }
 
-/** Only texts can hold such characters once `stringify` has escaped C0, and there an escape means the same. */
+/** These characters can occur only inside JSON strings, where escaping preserves the value. */
 function unprintableEscaped(json: string): string {
   return json.replace(UNPRINTABLE_REGEXP, (character) => character === "\n" ? character : escaped(character));
 }

@@ -1,5 +1,5 @@
 /**
- * What every main program does around its work: signals, exit codes, and one line for whatever ends it.
+ * The shell of every program: command line, signals, exit codes, and a one-line report of a fatal error.
  *
  * @module
  */
@@ -10,27 +10,24 @@ import type { Logger } from "./log.ts";
 import { withoutUrlLogin } from "./log_format.ts";
 import { printable } from "./printable.ts";
 
-/** Exit codes of every program (sysexits.h where it has a word for it). */
+/** Exit codes of every program, following sysexits.h where it applies. */
 export const EXIT_CODES = {
-  /** Done; a daemon: drained after a signal. */
+  /** Success, or a daemon that drained after a signal. */
   ok: 0,
-  /** Failed for a reason that the message says. */
   failed: 1,
-  /** The command line is wrong. */
   usage: 64,
-  /** A defect of the program. */
+  /** A bug. */
   internal: 70,
-  /** Something outside is not as needed: network, disk, clock. The same command may succeed later. */
+  /** A network, disk or clock problem. The same command may succeed later. */
   environment: 75,
-  /** The configuration is wrong. */
   configuration: 78,
 } as const;
 
-/** Signals that ask a program to end, with their numbers: the exit code is 128 + number when it cannot end well. */
+/** A program interrupted by one of these exits with 128 + its number. */
 const STOP_SIGNALS = { SIGHUP: 1, SIGINT: 2, SIGTERM: 15 } as const;
 type StopSignal = keyof typeof STOP_SIGNALS;
 
-/** Why a program is to end; the reason of the signal that {@link runProgram} hands to it. */
+/** The abort reason of the signal that {@link runProgram} passes to `main`. */
 export class StopRequest extends FleetError {
   readonly signal: StopSignal;
 
@@ -40,11 +37,6 @@ export class StopRequest extends FleetError {
   }
 }
 
-/**
- * The exit code of a program that an error ended.
- *
- * @param error What was thrown
- */
 export function exitCodeOf(error: unknown): number {
   if (error instanceof StopRequest) return 128 + STOP_SIGNALS[error.signal];
   if (!isFleetError(error)) return EXIT_CODES.internal;
@@ -53,20 +45,14 @@ export function exitCodeOf(error: unknown): number {
   return error.failureClass === "environment" ? EXIT_CODES.environment : EXIT_CODES.failed;
 }
 
-/** A main program. */
 export interface Program {
-  /** Its name, in front of the line that it ends with. */
+  /** Prefix of the error line. */
   readonly name: string;
-  /** Where a daemon logs what ended it; without it the line goes to standard error. */
-  readonly logger?: Logger;
-  /**
-   * The work.
-   *
-   * @param signal Aborts with a {@link StopRequest} on SIGTERM, SIGINT and SIGHUP
-   * @returns the exit code
-   */
+  /** Where a daemon logs a fatal error. Default a plain line on standard error. */
+  readonly logger?: Logger | undefined;
+  /** Returns the exit code. The signal aborts with a {@link StopRequest} on SIGTERM, SIGINT and SIGHUP. */
   main(signal: AbortSignal): Promise<number>;
-  /** Whether an error that nobody caught is known to be harmless; then it is dropped. */
+  /** Whether to ignore an uncaught error. */
   isHarmless?(error: unknown): boolean;
 }
 
@@ -87,13 +73,12 @@ function report({ name, logger }: Program, error: unknown): void {
   try {
     Deno.stderr.writeSync(new TextEncoder().encode(`${name}: ${printable(line)}\n`));
   } catch {
-    // Nothing is left to tell it to.
+    // Standard error is closed.
   }
 }
 
-/** Ends the process for an error, with one line. */
 function endWith(program: Program, error: unknown): never {
-  // A reader such as `head` that has seen enough is no error of a command: end as a program killed by SIGPIPE does.
+  // A reader such as `head` has closed the pipe: exit quietly, as if killed by SIGPIPE.
   if (error instanceof Deno.errors.BrokenPipe && program.logger === undefined) Deno.exit(128 + 13);
   if (!(error instanceof StopRequest)) report(program, error);
   Deno.exit(exitCodeOf(error));
@@ -104,7 +89,7 @@ function stopSignal(): AbortSignal {
   let interrupts = 0;
   for (const name of Object.keys(STOP_SIGNALS) as StopSignal[]) {
     Deno.addSignalListener(name, () => {
-      // A person who presses Ctrl-C again means now; a supervisor's second SIGTERM must not cut a drain short.
+      // A second Ctrl-C means "now", but a supervisor's second SIGTERM must not cut a drain short.
       if (name === "SIGINT" && ++interrupts > 1) Deno.exit(128 + STOP_SIGNALS.SIGINT);
       stopping.abort(new StopRequest(name));
     });
@@ -121,13 +106,11 @@ async function work(program: Program, signal: AbortSignal): Promise<void> {
 }
 
 /**
- * Runs a main program and ends the process with its exit code ({@link EXIT_CODES}). A {@link FleetError} becomes one
- * line; so does an error that nobody caught, with code 70. Work that is still going on when `main` returns is cut off.
+ * Runs a program and exits with its code, abandoning any work still in progress. A {@link FleetError} is reported in
+ * one line; so is an uncaught error, with exit code 70.
  *
- * It returns at once, so that no program waits for it with a top-level `await`: the runtime gives back what reading and
- * compiling the program took only when its main module has ended, which is 5 to 10 MiB of a daemon on a device.
- *
- * @param program Name, logger, work
+ * It returns at once so that no program uses a top-level `await`: the runtime frees the memory used for compiling, 5 to
+ * 10 MiB per daemon, only after the main module has finished.
  */
 export function runProgram(program: Program): void {
   const onUncaught = (event: Event, error: unknown) => {
@@ -138,7 +121,7 @@ export function runProgram(program: Program): void {
   };
   globalThis.addEventListener("error", (event) => onUncaught(event, event.error));
   globalThis.addEventListener("unhandledrejection", (event) => onUncaught(event, event.reason));
-  // Work that can never end must not look like work that is done.
+  // A deadlock must not look like success.
   globalThis.addEventListener(
     "beforeunload",
     () => endWith(program, new Error("it waits for nothing that could come")),
@@ -146,39 +129,25 @@ export function runProgram(program: Program): void {
   void work(program, stopSignal());
 }
 
-/**
- * The error of a wrong command line.
- *
- * @param program Name of the program
- * @param problem What is wrong: a text, or what the runtime's parser threw, of which the advice on other programs'
- * habits is left out
- */
+/** A command-line error, from a message or from the first sentence of what `parseArgs` threw. */
 export function usageError(program: string, problem: unknown): FleetError {
   const text = typeof problem === "string" ? problem : errorText(problem).replace(/\. .*$|\.$/, "");
   return new FleetError(`${text}; see ${program} --help`, { code: "E_USAGE", failureClass: "policy" });
 }
 
-/** A program and its command line. */
-export interface CommandLineProgram<T> {
+interface CommandLineProgram<T> {
   readonly name: string;
-  /** Words after the program's name. */
   readonly args: readonly string[];
-  /** The service's log. */
   readonly log: Logger;
-  /** Reads the command line. @throws {FleetError} `E_USAGE` */
+  /** @throws {FleetError} `E_USAGE` */
   readonly parse: (args: readonly string[]) => T;
-  /** Whether it asks for the service, which ends in its log; a command ends with one line for a person. */
+  /** A service logs its fatal error; a command prints a plain line. */
   readonly isService: (invocation: T) => boolean;
-  /** Does what is asked for, and returns the exit code. */
+  /** Returns the exit code. */
   readonly main: (invocation: T, signal: AbortSignal) => Promise<number>;
 }
 
-/**
- * Reads a command line, does what it asks for, and ends the process with the exit code. Returns at once, as
- * {@link runProgram} does.
- *
- * @param program The program
- */
+/** Parses a command line and runs it with {@link runProgram}. */
 export function runCommandLine<T>(program: CommandLineProgram<T>): void {
   const { name, args, log, parse, isService, main } = program;
   let invocation: T;
@@ -187,9 +156,5 @@ export function runCommandLine<T>(program: CommandLineProgram<T>): void {
   } catch (error) {
     return runProgram({ name, main: () => Promise.reject(error) });
   }
-  runProgram({
-    name,
-    ...(isService(invocation) ? { logger: log } : {}),
-    main: (signal) => main(invocation, signal),
-  });
+  runProgram({ name, logger: isService(invocation) ? log : undefined, main: (signal) => main(invocation, signal) });
 }

@@ -1,5 +1,5 @@
 /**
- * SHA-256 of what passes by, counted and bounded.
+ * Streaming SHA-256 with a size limit.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import { FleetError } from "../contracts/errors.ts";
 import type { FileSystem } from "./durable/file_system.ts";
 
 /**
- * SHA-256 of a stream of chunks, with a limit on their bytes.
+ * Hashes a stream of chunks, up to a total size.
  *
  * @example
  * ```ts
@@ -21,15 +21,15 @@ import type { FileSystem } from "./durable/file_system.ts";
  * ```
  */
 export class Sha256Stream {
-  // The runtime's node:crypto is the fastest it has, and as fast as openssl where the machine has SHA instructions.
+  // The runtime's fastest implementation: it matches OpenSSL on processors with SHA instructions.
   readonly #hash = createHash("sha256");
   readonly #maxBytes: number;
   #sizeBytes = 0;
 
   /**
-   * Begins a digest.
+   * Starts a digest.
    *
-   * @param maxBytes Most bytes of all chunks together
+   * @param maxBytes Limit on the total size
    */
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
@@ -41,10 +41,10 @@ export class Sha256Stream {
   }
 
   /**
-   * Takes the next chunk. A chunk of 1 MiB holds up the event loop for about a millisecond; larger ones should be cut.
+   * Adds a chunk. 1 MiB blocks the event loop for about a millisecond, so split larger ones.
    *
-   * @param chunk The chunk; not kept
-   * @throws {FleetError} `E_BYTE_LIMIT` (`policy`) when it passes the limit; it is then not part of the digest
+   * @param chunk The chunk; not retained
+   * @throws {FleetError} `E_BYTE_LIMIT` (`policy`) when it would exceed the limit; it is then not hashed
    */
   update(chunk: Uint8Array): void {
     const sizeBytes = this.#sizeBytes + chunk.byteLength;
@@ -58,7 +58,7 @@ export class Sha256Stream {
     this.#hash.update(chunk);
   }
 
-  /** The digest in lower-case hexadecimal of what has come so far; more may follow. */
+  /** The digest so far, in lower-case hexadecimal; more chunks may follow. */
   hex(): string {
     return this.#hash.copy().digest("hex");
   }
@@ -66,9 +66,9 @@ export class Sha256Stream {
 
 /** Bounds of {@link digestFile}. */
 export interface DigestBounds {
-  /** Most bytes of the file. */
+  /** Maximum size of the file. */
   readonly maxBytes: number;
-  /** Ends the reading; the call then rejects with its reason. */
+  /** Aborts the read; the call then rejects with its reason. */
   readonly signal?: AbortSignal;
 }
 
@@ -81,11 +81,11 @@ export interface FileDigest {
 }
 
 /**
- * SHA-256 of a file, read in chunks of 1 MiB between which other work runs.
+ * Hashes a file in chunks of 1 MiB, yielding to other work in between.
  *
  * @param fs The file system
  * @param path The file; links are followed
- * @param bounds Most bytes, and a signal
+ * @param bounds Size limit and abort signal
  * @returns null when there is no file
  * @throws {FleetError} `E_BYTE_LIMIT`, or `E_FS_*`
  */

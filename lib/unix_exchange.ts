@@ -1,23 +1,25 @@
 /**
- * One request and one response over a Unix socket: the client sends a JSON document and half-closes, the server answers
- * with one and closes (docs/wire.md).
+ * One request and one response over a Unix socket: the client sends a JSON document and half-closes, then the server
+ * replies with one and closes.
  *
  * @module
  */
 import { parseJson } from "../contracts/codec.ts";
+import { defined } from "../contracts/defined.ts";
 import { errorText, FleetError, type RetryClass } from "../contracts/errors.ts";
+import { onAbort } from "./async.ts";
 import { type Clock, withDeadline } from "./deadline.ts";
 import { type ByteReader, readToEnd, writeAll } from "./byte_io.ts";
 
 /** Bounds of an {@link exchange}. */
 export interface ExchangeOptions {
-  /** For everything together, in ms. */
+  /** Time limit of the whole exchange, in ms. */
   readonly timeoutMs: number;
-  /** Most bytes of the request, and of the response. */
+  /** Maximum size of the request, and of the response. */
   readonly maxBytes: number;
   /** Abandons the exchange; the call then rejects with its reason. */
   readonly signal?: AbortSignal;
-  /** Default the machine's. */
+  /** Default the system clock. */
   readonly clock?: Clock;
 }
 
@@ -33,7 +35,7 @@ async function connect(path: string): Promise<Deno.UnixConn> {
   }
 }
 
-/** Reads a reset as the end: it follows the answer of a server that closed without reading the whole request. */
+/** Treats a reset as the end: it follows the response of a server that closed without reading the whole request. */
 function untilReset(connection: Deno.UnixConn): ByteReader {
   return {
     async read(buffer) {
@@ -47,10 +49,7 @@ function untilReset(connection: Deno.UnixConn): ByteReader {
   };
 }
 
-/**
- * Sends, then reads to the end. A server that refuses early may answer and close before it has read everything: then
- * writing fails, and the answer is there all the same. So a failure counts only when no answer came.
- */
+/** A server may reject a request before reading all of it, so a failed write matters only if no response arrives. */
 async function converse(
   connection: Deno.UnixConn,
   path: string,
@@ -80,7 +79,7 @@ async function converse(
 }
 
 /**
- * Sends one document and returns the one that comes back, parsed but not decoded.
+ * Sends one document and returns the response, parsed but not decoded.
  *
  * @param path The socket
  * @param document A JSON value
@@ -96,39 +95,17 @@ export async function exchange(path: string, document: unknown, options: Exchang
     const message = `The request to ${path} has ${request.byteLength} bytes, at most ${maxBytes}`;
     throw socketError("E_SOCKET_TOO_LARGE", message, "permanent");
   }
-  const response = await withDeadline(
-    timeoutMs,
-    `get an answer of ${path}`,
-    async (ending) => {
-      using connection = await connect(path);
-      // Closing is what ends a read or write that is under way.
-      const onEnd = () => closeQuietly(connection);
-      ending.addEventListener("abort", onEnd, { once: true });
-      try {
-        ending.throwIfAborted();
-        return await converse(connection, path, request, maxBytes);
-      } finally {
-        ending.removeEventListener("abort", onEnd);
-      }
-    },
-    {
-      code: "E_SOCKET_TIMEOUT",
-      ...(signal === undefined ? {} : { signal }),
-      ...(clock === undefined ? {} : { clock }),
-    },
-  );
+  const response = await withDeadline(timeoutMs, `get an answer of ${path}`, async (ending) => {
+    using connection = await connect(path);
+    ending.throwIfAborted();
+    // Only closing interrupts a pending read or write.
+    using _ = onAbort(ending, () => connection[Symbol.dispose]());
+    return await converse(connection, path, request, maxBytes);
+  }, defined({ code: "E_SOCKET_TIMEOUT", signal, clock }));
   try {
     return parseJson(response, { maxBytes });
   } catch (error) {
     const message = `The answer of ${path} is not a whole JSON document: ${errorText(error)}`;
     throw socketError("E_SOCKET_CLOSED", message, "transient", error);
-  }
-}
-
-function closeQuietly(connection: Deno.UnixConn): void {
-  try {
-    connection.close();
-  } catch {
-    // Closed already.
   }
 }

@@ -23,7 +23,7 @@ import {
 } from "../../contracts/oci_reference.ts";
 import { byteSize } from "../../fleet/display/format.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
-import { type FetchOptions, openFetchRun, repeated } from "../../lib/http/fetch_run.ts";
+import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
 import { type RegistryDocument, RegistrySession } from "../../lib/oci/registry_session.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import type { Report } from "../render/terminal.ts";
@@ -137,10 +137,10 @@ async function inspectFile(url: string, options: InspectOptions): Promise<Inspec
 }
 
 async function inspectReference(reference: OciReference, options: InspectOptions): Promise<Inspection> {
-  const place = { shownUrl: ociReferenceText(reference), action: "inspect" };
-  using run = await openFetchRun(place, options.fetching, undefined, options.signal);
+  const subject = { shownUrl: ociReferenceText(reference), action: "inspect" };
+  using run = openFetchRun(subject, options.fetching, options.signal);
   const session = new RegistrySession(run, reference);
-  const top = await repeated(run, () => session.document(ociTargetName(reference)));
+  const top = await withRetries(run, () => session.document(ociTargetName(reference)));
   const { document, digest, mediaType } = top;
   const pinned = ociReferenceText({ ...reference, target: { kind: "digest", digest } });
   const arches = document.kind === "index" ? archesOfIndex(document.entries) : archesOfManifest(document.manifest);

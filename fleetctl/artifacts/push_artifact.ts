@@ -8,7 +8,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { FLEETCTL_REPEAT_MAX_MS, PUSH_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { type OciReference, ociReferenceText, ociTargetName } from "../../contracts/oci_reference.ts";
 import { fetchError } from "../../lib/http/fetch_error.ts";
-import { type FetchOptions, openFetchRun, repeated } from "../../lib/http/fetch_run.ts";
+import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
 import type { Report } from "../render/terminal.ts";
 import { byteSize } from "../../fleet/display/format.ts";
@@ -60,36 +60,36 @@ export async function pushArtifact(
   { access, force, report, signal }: PushOptions,
 ): Promise<PushResult> {
   const { login } = access;
-  const place = { shownUrl: ociReferenceText(reference), action: "push to" };
+  const subject = { shownUrl: ociReferenceText(reference), action: "push to" };
   const fetching = { ...fetchOptions(access), limitMs: PUSH_TIMEOUT_MS };
-  using run = await openFetchRun(place, fetching, undefined, signal);
+  using run = openFetchRun(subject, fetching, signal);
   const session = new RegistrySession(run, reference, {
     actions: "pull,push",
     ...(login === undefined ? {} : { login }),
   });
   const uploader = new Uploader(run, session);
   const tag = ociTargetName(reference);
-  const before = await repeated(run, () => uploader.tagged(tag));
+  const before = await withRetries(run, () => uploader.tagged(tag));
   const unchanged = before !== null && `sha256:${sha256Hex(before)}` === plan.top.digest;
   if (before !== null && !unchanged && !force) {
     throw new FleetError(
-      `Cannot push to ${place.shownUrl}: it names another artifact, sha256:${sha256Hex(before)}`,
+      `Cannot push to ${subject.shownUrl}: it names another artifact, sha256:${sha256Hex(before)}`,
       { code: "E_TAG_TAKEN", failureClass: "policy" },
     );
   }
-  await repeated(run, () => uploader.blob(plan.empty));
+  await withRetries(run, () => uploader.blob(plan.empty));
   const sent = new Set<string>();
   for (const { path, sha256, sizeBytes } of new Map(plan.agents.map(({ file }) => [file.sha256, file])).values()) {
-    if (await repeated(run, () => uploader.has(`sha256:${sha256}`))) continue;
-    if (sent.size === 0) await repeated(run, () => uploader.sample(plan.sample));
+    if (await withRetries(run, () => uploader.has(`sha256:${sha256}`))) continue;
+    if (sent.size === 0) await withRetries(run, () => uploader.sample(plan.sample));
     const onUploaded = (uploadedBytes: number) =>
       report(`${path}: ${byteSize(uploadedBytes)} of ${byteSize(sizeBytes)}`);
     await uploader.file(path, `sha256:${sha256}`, sizeBytes, onUploaded);
     sent.add(sha256);
   }
-  for (const manifest of plan.manifests) await repeated(run, () => uploader.manifest(manifest, manifest.digest));
-  await repeated(run, () => uploader.manifest(plan.top, tag));
-  const stored = await repeated(run, () => session.document(tag));
+  for (const manifest of plan.manifests) await withRetries(run, () => uploader.manifest(manifest, manifest.digest));
+  await withRetries(run, () => uploader.manifest(plan.top, tag));
+  const stored = await withRetries(run, () => session.document(tag));
   if (stored.digest !== plan.top.digest) {
     const problem =
       `it now names ${stored.digest}, ${plan.top.digest} was written: somebody else pushes to the same tag`;

@@ -16,7 +16,7 @@ import {
   PUSH_STARTS_MAX,
 } from "../../contracts/limits.ts";
 import { BusyError, fetchError, statusError } from "../../lib/http/fetch_error.ts";
-import { type FetchRun, pauseBeforeRepeat } from "../../lib/http/fetch_run.ts";
+import { type FetchRun, pauseBeforeRetry } from "../../lib/http/fetch_run.ts";
 import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
 import { redirectTarget, type RegistrySession } from "../../lib/oci/registry_session.ts";
 import type { PushDocument } from "./push_plan.ts";
@@ -73,7 +73,7 @@ export class Uploader {
         inPieces = true;
       } catch (error) {
         if (!(error instanceof BusyError) && ++failures >= PUSH_STARTS_MAX) throw error;
-        await pauseBeforeRepeat(this.#run, error, failures);
+        await pauseBeforeRetry(this.#run, error, failures);
       }
     }
   }

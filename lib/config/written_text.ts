@@ -1,61 +1,52 @@
 /**
- * Text as people and their editors save it.
+ * Reads text, secrets and JSON as people and their editors save them.
  *
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
 import { CONFIG_PROBLEMS_MAX, JSON_DEPTH_MAX } from "../../contracts/limits.ts";
 
-/** Marks at the beginning of a file that say how it is encoded. Some editors of Windows write them, some shells UTF-16. */
+/** Byte-order marks: Windows editors and PowerShell write UTF-16. */
 const MARKS: readonly (readonly [encoding: string, first: number, second: number])[] = [
   ["utf-16le", 0xff, 0xfe],
   ["utf-16be", 0xfe, 0xff],
 ];
 
-/** What stands for bytes that are no text. */
-export const NO_TEXT = "\ufffd";
+/** What invalid bytes decode to. */
+const REPLACEMENT_CHARACTER = "\ufffd";
 
-/**
- * The text of a file. A byte-order mark says how it is encoded, and is no part of it.
- *
- * @param bytes The file's content
- * @returns its text, with {@link NO_TEXT} for what is none
- */
+/** Decodes a file by its byte-order mark, or as UTF-8. Invalid bytes become U+FFFD. */
 export function writtenText(bytes: Uint8Array): string {
   const [encoding = "utf-8"] = MARKS.find(([, first, second]) => bytes[0] === first && bytes[1] === second) ?? [];
   return new TextDecoder(encoding).decode(bytes);
 }
 
 /**
- * The secret that a file holds. Line ends are how editors and shells end a file, never a part of a secret.
+ * The secret in a file, without the line endings that editors and shells append.
  *
- * @param bytes The file's content
- * @throws {Error} when it is no text
+ * @throws {Error} when the file is not text
  */
 export function writtenSecret(bytes: Uint8Array): string {
   const text = writtenText(bytes);
-  if (text.includes(NO_TEXT)) throw new Error("it is not text in UTF-8");
+  if (text.includes(REPLACEMENT_CHARACTER)) throw new Error("it is not text in UTF-8");
   let length = text.length;
   while (text[length - 1] === "\n" || text[length - 1] === "\r") length--;
   return text.slice(0, length);
 }
 
-/** What a text holds. */
 export interface WrittenJson {
   readonly value: unknown;
-  /** A line for each member that stands in its object more than once (the first ones); the last one is in the value. */
+  /** One message per duplicate key, up to {@link CONFIG_PROBLEMS_MAX}. The last occurrence wins. */
   readonly repeated: readonly string[];
 }
 
 /**
- * Reads a text of JSON.
+ * Parses standard JSON. Unlike `JSON.parse`, it explains mistakes and reports duplicate keys.
  *
- * @param text As `writtenText` gives it
- * @throws {FleetError} `E_DECODE` with line, column and cause; nothing of the content is in it but single characters and
- * names of members
+ * @throws {FleetError} `E_DECODE` with line, column and cause; values, which may be secret, are never quoted
  */
 export function parseWrittenJson(text: string): WrittenJson {
-  const reader = new Reader(text);
+  const reader = new JsonReader(text);
   const value = reader.document();
   return { value, repeated: reader.repeated };
 }
@@ -65,15 +56,15 @@ const WORD_REGEXP = /[^\s,:[\]{}"]+/y;
 const SCALAR_REGEXP = /^(?:true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 const ESCAPE_REGEXP = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
 
-/** What people write that JSON does not have, by how it begins. */
-const FOREIGN: readonly (readonly [begins: RegExp, problem: string])[] = [
+/** Common mistakes, recognised by their first characters. */
+const COMMON_MISTAKES: readonly (readonly [begins: RegExp, problem: string])[] = [
   [/^(?:\/\/|\/\*|#)/, "comments are not possible in JSON"],
   [/^['`\u2018-\u201f\u00ab\u00bb]/, 'names and texts stand between double quotes (")'],
   [/^\ufffd/, "this is not text in UTF-8"],
   [/^[\p{Z}\p{C}]/u, "an invisible character stands here"],
 ];
 
-class Reader {
+class JsonReader {
   readonly repeated: string[] = [];
   readonly #text: string;
   #at = 0;
@@ -99,14 +90,14 @@ class Reader {
     throw new FleetError(`${this.#place(at)}: ${problem}`, { code: "E_DECODE", failureClass: "policy" });
   }
 
-  /** Fails at something that cannot stand here: often it is what other formats have. */
+  /** Fails at an unexpected token, naming a common mistake if it is one. */
   #refuse(problem: string): never {
     const rest = this.#text.slice(this.#at, this.#at + 2);
-    const foreign = FOREIGN.find(([begins]) => begins.test(rest))?.[1];
-    this.#fail(foreign ?? (rest === "" ? "the document ends too early" : problem));
+    const mistake = COMMON_MISTAKES.find(([begins]) => begins.test(rest))?.[1];
+    this.#fail(mistake ?? (rest === "" ? "the document ends too early" : problem));
   }
 
-  /** The next character that is no blank; undefined at the end. */
+  /** Skips whitespace and peeks at the next character; undefined at the end. */
   #next(): string | undefined {
     BLANKS_REGEXP.lastIndex = this.#at;
     BLANKS_REGEXP.test(this.#text);
@@ -137,7 +128,7 @@ class Reader {
       if (next === undefined || next === "\n" || next === "\r") {
         this.#fail("this quote is not closed in its line", start);
       }
-      if (next === NO_TEXT) this.#fail("this is not text in UTF-8");
+      if (next === REPLACEMENT_CHARACTER) this.#fail("this is not text in UTF-8");
       if (next < " ") this.#fail("a tab in a text is written \\t");
       ESCAPE_REGEXP.lastIndex = this.#at;
       if (next !== "\\") this.#at++;
@@ -149,7 +140,7 @@ class Reader {
     return text;
   }
 
-  /** Reads what stands between brackets, with commas between its parts. */
+  /** Reads a bracketed, comma-separated sequence. */
   #parts(close: "]" | "}", readPart: () => void): void {
     const open = this.#at++;
     if (++this.#depth > JSON_DEPTH_MAX) this.#fail(`the document is nested deeper than ${JSON_DEPTH_MAX} levels`, open);
@@ -185,7 +176,7 @@ class Reader {
       if (this.#next() !== ":") this.#refuse("want a colon after the name of a member");
       this.#at++;
       const first = places.get(name);
-      // A person reads no more of them, and each costs a look at the text before it.
+      // Capped, because locating each one scans the text before it.
       if (first !== undefined && this.repeated.length < CONFIG_PROBLEMS_MAX) {
         this.repeated.push(this.#repetition(name, first, at));
       }

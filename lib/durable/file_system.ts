@@ -1,9 +1,9 @@
 /**
- * The file operations on which durability rests, as a port: the real one, and a simulated disk that keeps only what
- * POSIX promises, pass the same conformance suite.
+ * The file system port and its errors. The real file system and a simulated disk that keeps only what POSIX guarantees
+ * pass the same conformance suite.
  *
  * Every failure is a {@link FleetError} with code `E_FS_<ERRNO>` (`E_FS_ENOSPC`, `E_FS_EIO`, …); a full disk or quota
- * has the failure class `environment`. What a call's failure leaves behind is said at the call.
+ * has the failure class `environment`. Each operation documents what a failure leaves behind.
  *
  * @module
  */
@@ -12,17 +12,17 @@ import { FleetError, type RetryClass } from "../../contracts/errors.ts";
 /** Kind of a directory entry; links are not followed. */
 export type EntryKind = "file" | "directory" | "link" | "other";
 
-/** What `lstat` says of a path. */
+/** The result of `lstat`. */
 export interface EntryInfo {
-  /** What it is. */
+  /** Type of the entry. */
   readonly kind: EntryKind;
   /** Length of a file in bytes. */
   readonly sizeBytes: number;
   /** Permission bits only. */
   readonly mode: number;
-  /** Number of the owner. */
+  /** Owner's user id. */
   readonly uid: number;
-  /** Number of the group. */
+  /** Group id. */
   readonly gid: number;
 }
 
@@ -30,18 +30,18 @@ export interface EntryInfo {
 export interface WritableFile {
   /** Writes all bytes after what has been written. After a failure any prefix may have been written. */
   write(bytes: Uint8Array): Promise<void>;
-  /** Cuts the file to a length. */
+  /** Truncates the file. */
   truncate(sizeBytes: number): Promise<void>;
   /**
-   * Makes what was written before durable, and the size; a write may run meanwhile. After a failure nothing is known of
-   * what is durable (`fsync` is not to be retried).
+   * Makes earlier writes and the size durable; a write may run concurrently. After a failure it is unknown what is
+   * durable, and the call must not be retried.
    */
   sync(): Promise<void>;
   /** Closes the file; idempotent, does not sync. */
   close(): Promise<void>;
 }
 
-/** The file operations on which durability rests. */
+/** The file operations that durability depends on. */
 export interface FileSystem {
   /** All bytes of a file, or null when there is none. @throws `E_FS_TOO_LARGE` above `maxBytes`. */
   readFile(path: string, maxBytes: number): Promise<Uint8Array | null>;
@@ -62,7 +62,7 @@ export interface FileSystem {
   readLink(path: string): Promise<string | null>;
   /** Removes a file or link; false when there was none. */
   remove(path: string): Promise<boolean>;
-  /** Makes the names of a directory durable. After a failure nothing is known of what is durable. */
+  /** Makes a directory's entries durable. After a failure it is unknown what is durable. */
   syncDirectory(path: string): Promise<void>;
   /** Creates a directory and its parents; existing ones are kept as they are. */
   makeDirectory(path: string, mode: number): Promise<void>;
@@ -76,17 +76,17 @@ export interface FileSystem {
   freeBytes(path: string): Promise<number>;
 }
 
-/** File operations of a program that follows the links of people. Apart: other programs may bring a file system of their own. */
+/** A file system that can resolve links. Separate, so that outside implementations of {@link FileSystem} need not. */
 export interface LinkedFileSystem extends FileSystem {
   /**
-   * Where a path leads once every link on its way and at its end is followed; null when nothing is there.
+   * Resolves every link in a path; null when the path does not exist.
    *
-   * @throws `E_FS_ELOOP` when links lead to one another
+   * @throws `E_FS_ELOOP` for a cycle of links
    */
   realPath(path: string): Promise<string | null>;
 }
 
-/** What the errno names that people meet mean, as `errno(3)` words them. */
+/** Descriptions of the common errno values. */
 const MEANINGS: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EBUSY: "the resource is busy",
@@ -109,13 +109,13 @@ const MEANINGS: Readonly<Record<string, string>> = {
   EXDEV: "the paths are on different file systems",
 };
 
-/** Errors that say that the disk, not the request, must change; a full disk is nobody's bad binary (DESIGN 5). */
+/** Faults of the machine rather than the request: a full disk must not be blamed on a release. */
 const ENVIRONMENT = new Set(["ENOSPC", "EDQUOT", "EIO", "EROFS", "EMFILE", "ENFILE", "ENOMEM"]);
-/** Errors that may be gone when the same call is made again. */
+/** Errors that a retry may clear. */
 const TRANSIENT = new Set(["ENOSPC", "EDQUOT", "EMFILE", "ENFILE", "ENOMEM", "EBUSY", "EAGAIN", "EINTR"]);
 
 /**
- * The error of an errno.
+ * Creates the error for an errno.
  *
  * @param errno Name such as `ENOSPC`
  * @param action What could not be done, with the path: "write /x/y"
@@ -132,7 +132,7 @@ export function errnoError(errno: string, action: string, cause?: unknown): Flee
 }
 
 /**
- * The errno name that an error of the runtime carries, or undefined.
+ * The errno name of a runtime error, if it has one.
  *
  * @param error What was caught
  */
@@ -142,7 +142,7 @@ export function errnoOf(error: unknown): string | undefined {
 }
 
 /**
- * The {@link FleetError} of whatever a call of the runtime threw.
+ * Converts anything that the runtime throws into a {@link FleetError}.
  *
  * @param error What was caught
  * @param action What could not be done, with the path
@@ -156,7 +156,7 @@ export function fileSystemError(error: unknown, action: string): FleetError {
 }
 
 /**
- * The error of a file that is larger than a reader takes.
+ * Creates the error for a file that exceeds the reader's limit.
  *
  * @param path The file
  * @param maxBytes The limit

@@ -1,7 +1,7 @@
 /**
- * Syncs that are never repeated. After a failed fsync the kernel may have dropped the dirty pages and marked them clean: a
- * second fsync would succeed and mean nothing. So nothing that was written before counts as durable any more; what is to be
- * durable is written anew, into another file, or the process ends and recovers from what the disk says.
+ * Syncing files and directories. A failed fsync is never retried: the kernel may have dropped the dirty pages and
+ * marked them clean, so a second fsync would succeed and mean nothing. The caller writes the data again to another
+ * file, or exits and recovers from what is on disk.
  *
  * @module
  */
@@ -22,8 +22,6 @@ function fsyncError(what: string, cause: unknown): FleetError {
 /**
  * Makes a file's data and size durable.
  *
- * @param file The open file
- * @param path Its path, for the message
  * @throws {FleetError} `E_FSYNC`, fatal
  */
 export async function syncFile(file: WritableFile, path: string): Promise<void> {
@@ -36,10 +34,8 @@ export async function syncFile(file: WritableFile, path: string): Promise<void> 
 }
 
 /**
- * Makes a directory's names durable.
+ * Makes a directory's entries durable.
  *
- * @param fs The file system
- * @param directory The directory
  * @throws {FleetError} `E_FSYNC`, fatal
  */
 export async function syncDirectory(fs: FileSystem, directory: string): Promise<void> {
@@ -51,12 +47,12 @@ export async function syncDirectory(fs: FileSystem, directory: string): Promise<
 }
 
 /**
- * Creates a directory with its missing parents and makes their names durable; a directory that is there is kept as it
- * is. Without this, a journal whose own directory entry is only in memory is gone after a power cut.
+ * Creates a directory and its missing parents durably; an existing directory is left as it is. Without this, a power
+ * loss can take a synced journal with it, because its directory was only in memory.
  *
  * @param fs The file system
  * @param path The directory
- * @param mode Permission bits of what is created, narrowed by the umask
+ * @param mode Permission bits of new directories, narrowed by the umask
  * @throws {FleetError} `E_FSYNC`, fatal; `E_FS_*`
  */
 export async function makeDirectoryDurably(fs: FileSystem, path: string, mode: number): Promise<void> {
@@ -66,16 +62,16 @@ export async function makeDirectoryDurably(fs: FileSystem, path: string, mode: n
     missing.push(existing);
     existing = splitPath(existing).directory;
   }
-  // A program that was killed right after making this one has left its name in memory only.
+  // A process killed right after creating this directory may have left its entry unsynced.
   if (existing !== "/") await syncWherePossible(fs, splitPath(existing).directory);
-  // One by one, outermost first, so that at most one name is ever not durable.
+  // Outermost first, one at a time, so that at most one entry is ever unsynced.
   for (const directory of missing.reverse()) {
     await fs.makeDirectory(directory, mode);
     await syncDirectory(fs, splitPath(directory).directory);
   }
 }
 
-/** A read-only file system, which may refuse to sync, has no name that is not durable. */
+/** A read-only file system may refuse to sync, and has nothing to sync. */
 async function syncWherePossible(fs: FileSystem, directory: string): Promise<void> {
   try {
     await syncDirectory(fs, directory);
@@ -86,8 +82,9 @@ async function syncWherePossible(fs: FileSystem, directory: string): Promise<voi
 }
 
 /**
- * A file that begins a sync of its own after every so many bytes and goes on writing meanwhile. It promises no more
- * than the file within: only {@link SyncBehindFile.sync} makes durable.
+ * Syncs a large file in the background while it is being written. Otherwise the whole file would wait in memory for a
+ * final sync that, on a slow disk, takes as long as the download. Only {@link SyncBehindFile.sync} guarantees
+ * durability.
  */
 export class SyncBehindFile implements WritableFile {
   readonly #file: WritableFile;
@@ -97,18 +94,13 @@ export class SyncBehindFile implements WritableFile {
   #syncing: Promise<void> | null = null;
   #failure: { readonly error: unknown } | null = null;
 
-  /**
-   * @param file The file within
-   * @param path Its path, for messages
-   * @param everyBytes Bytes after which a sync begins, unless one runs. Default {@link SYNC_BEHIND_BYTES}
-   */
   constructor(file: WritableFile, path: string, everyBytes: number = SYNC_BEHIND_BYTES) {
     this.#file = file;
     this.#path = path;
     this.#everyBytes = everyBytes;
   }
 
-  /** @throws {FleetError} `E_FSYNC`, fatal, also for a sync that failed behind an earlier write */
+  /** @throws {FleetError} `E_FSYNC`, fatal, if a background sync has failed */
   async write(bytes: Uint8Array): Promise<void> {
     this.#throwFailure();
     await this.#file.write(bytes);
@@ -130,7 +122,7 @@ export class SyncBehindFile implements WritableFile {
 
   async sync(): Promise<void> {
     await this.#syncing;
-    // What a sync has failed to make durable, a later one may skip without an error.
+    // A later sync may silently skip the pages that a failed one lost.
     this.#throwFailure();
     await this.#file.sync();
   }

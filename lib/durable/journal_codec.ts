@@ -1,33 +1,31 @@
 /**
- * The journal's frame: one checksummed document in one file, which is only ever replaced whole.
+ * The journal's frame: one checksummed document in a file that is only ever replaced whole.
  *
- * Format. The file is the canonical JSON (RFC 8785) of
- * `{"body": {…}, "schema": n, "seq": n, "sha256": "<64 hex>"}`, members in this order, followed by one line feed, and
- * nothing else.
+ * The file is the canonical JSON (RFC 8785) of `{"body": {…}, "schema": n, "seq": n, "sha256": "<64 hex>"}` followed by
+ * one line feed.
  *
- * - `schema`: version of the body, from 1. A reader takes its own version only; the frame itself never changes.
- * - `seq`: number of the write, from 1, rising by one; it tells two copies of a journal apart.
- * - `sha256`: checksum over the canonical JSON of `{"body", "schema", "seq"}`, so that a flipped bit in the schema or
- *   the sequence number shows as well as one in the body (DESIGN 5 asks for the body).
- * - `body`: what the program stores; its decoder checks every field.
+ * - `schema`: version of the body, from 1. A reader accepts only its own version; the frame never changes.
+ * - `seq`: write counter, from 1; it distinguishes two copies of a journal.
+ * - `sha256`: checksum of the canonical JSON of `{"body", "schema", "seq"}`.
+ * - `body`: the program's data; its decoder checks every field.
  *
- * Limits. The caller's byte limit is checked before anything is parsed, and nesting is bounded by the parser.
+ * The byte limit is checked before parsing, and the parser limits nesting.
  *
- * Torn files. A whole-file replace leaves old or new bytes, so a torn file means a broken disk or a foreign writer, and
- * is never repaired by guessing. It shows as an empty file or one without its last line feed (`truncated`), as zeroes
- * or half a document (`json`), or as a document that is not byte for byte what this writer makes (`form`, `checksum`).
- * Bytes after the line feed, white space, another order or a member given twice fail `form`.
+ * A replace leaves either the old or the new bytes, so a torn file means a broken disk or another writer and is never
+ * repaired by guessing. It fails as `truncated` (empty, or no final line feed), `json` (zeroes, half a document),
+ * `checksum`, or `form` (extra bytes, whitespace, reordered or duplicate keys).
  *
  * @module
  */
 import { Buffer } from "node:buffer";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { type Decoder, integer, object, parseJson } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { sha256Hex as sha256Format } from "../../contracts/formats.ts";
 
-/** Checks of a journal, in the order in which they are made. */
+/** The checks that a journal must pass, in order. */
 export const JOURNAL_CHECKS = ["size", "truncated", "json", "schema", "frame", "checksum", "form", "body"] as const;
 /** One of {@link JOURNAL_CHECKS}. */
 export type JournalCheck = (typeof JOURNAL_CHECKS)[number];
@@ -36,41 +34,37 @@ export type JournalCheck = (typeof JOURNAL_CHECKS)[number];
 export interface JournalContent<T> {
   /** Version of the body, from 1. */
   readonly schema: number;
-  /** Number of the write, from 1. */
+  /** Write counter, from 1. */
   readonly seq: number;
-  /** What is kept. */
+  /** The stored data. */
   readonly body: T;
 }
 
 /** What a reader accepts. */
 export interface JournalReader<T> {
-  /** The one version of the body that the decoder takes. */
+  /** The only body version that the decoder accepts. */
   readonly schema: number;
   /** Decodes the body. */
   readonly body: Decoder<T>;
-  /** Most bytes of the whole file. */
+  /** Maximum size of the file. */
   readonly maxBytes: number;
 }
 
-/** A journal that cannot be trusted, and which check says so. */
+/** A journal that failed a check. */
 export class JournalCorruptError extends FleetError {
   /** The check that failed. */
   readonly check: JournalCheck;
 
   /**
-   * Makes the error of a failed check.
+   * Creates the error for a failed check.
    *
    * @param check The check
    * @param problem What is wrong, after "Cannot trust the journal"
-   * @param cause The error that says so
+   * @param cause The underlying error
    */
   constructor(check: JournalCheck, problem: string, cause?: unknown) {
     const field = check === "body" && isFleetError(cause) ? cause.field : undefined;
-    super(`Cannot trust the journal: ${problem}`, {
-      code: "E_JOURNAL_CORRUPT",
-      cause,
-      ...(field === undefined ? {} : { field }),
-    });
+    super(`Cannot trust the journal: ${problem}`, { code: "E_JOURNAL_CORRUPT", cause, ...defined({ field }) });
     this.check = check;
   }
 }
@@ -80,7 +74,7 @@ const LINE_FEED = 0x0a;
 const schemaOnly = object({ schema: integer(1) });
 const frame = object({ seq: integer(1), sha256: sha256Format, body: object({}) });
 
-/** The whole file, and the checksum in it. The body is written once: it is most of the work. */
+/** Serialises the body only once, for both file and checksum: it is most of the work. */
 function encode(schema: number, seq: number, body: unknown): { bytes: Uint8Array; sha256: string } {
   const open = `${canonicalJson({ body }).slice(0, -1)},"schema":${canonicalJson(schema)},"seq":${canonicalJson(seq)}`;
   const sha256 = sha256Hex(`${open}}`);
@@ -88,10 +82,10 @@ function encode(schema: number, seq: number, body: unknown): { bytes: Uint8Array
 }
 
 /**
- * The bytes of a journal.
+ * Encodes a journal.
  *
  * @param content Schema, sequence number, and a body that JSON can express
- * @param maxBytes Most bytes of the whole file
+ * @param maxBytes Maximum size of the file
  * @throws {FleetError} `E_JOURNAL_TOO_LARGE`; `E_CANONICAL` for a body that JSON cannot express
  */
 export function encodeJournal(content: JournalContent<unknown>, maxBytes: number): Uint8Array {
@@ -104,7 +98,6 @@ export function encodeJournal(content: JournalContent<unknown>, maxBytes: number
   return bytes;
 }
 
-/** Runs a check that throws, and names it. */
 function checked<T>(check: JournalCheck, call: () => T): T {
   try {
     return call();
@@ -132,7 +125,7 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
   if (bytes.byteLength === 0) throw new JournalCorruptError("truncated", "it is empty");
   if (bytes.at(-1) !== LINE_FEED) throw new JournalCorruptError("truncated", "its last line feed is missing");
   const document = checked("json", () => parseJson(bytes, { maxBytes }));
-  // Before the rest: what a newer program wrote must be called newer, not broken.
+  // Checked first, so that a newer program's journal is reported as newer, not as corrupt.
   const { schema } = checked("schema", () => schemaOnly(document, ""));
   if (schema !== reader.schema) {
     const relation = schema > reader.schema ? "newer" : "older";

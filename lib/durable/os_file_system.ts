@@ -1,13 +1,14 @@
 /**
  * The real file system behind the {@link LinkedFileSystem} port.
  *
- * Everything goes through file handles of `node:fs`: they alone give `fchmod` (a mode that the umask has narrowed is
- * widened without naming the path again) and `O_NOFOLLOW`.
+ * It uses `node:fs` handles because only they offer `O_NOFOLLOW` and `fchmod`, which undoes the umask without resolving
+ * the path again.
  *
  * @module
  */
 import { constants } from "node:fs";
 import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
+import { readToEnd } from "../byte_io.ts";
 import {
   type EntryInfo,
   type EntryKind,
@@ -22,10 +23,8 @@ import fsPromises, { type FileHandle } from "node:fs/promises";
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = constants;
 const PERMISSION_BITS = 0o7777;
-/** First read of a file whose size says nothing: a page, which holds most files of /proc. */
-const FIRST_READ_BYTES = 4_096;
 
-/** Runs a call of the runtime and gives its failure a type. */
+/** Runs a call and converts its failure to `E_FS_*`. */
 async function attempt<T>(action: string, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
@@ -34,7 +33,7 @@ async function attempt<T>(action: string, call: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Like {@link attempt}, with null for a path that is not there. */
+/** Like {@link attempt}, but returns null if the path does not exist. */
 async function attemptOrNull<T>(action: string, call: () => Promise<T>): Promise<T | null> {
   try {
     return await call();
@@ -100,27 +99,16 @@ async function openForReading(path: string): Promise<FileHandle | null> {
   }
 }
 
-/** Reads to the end, whatever the size says: files of /proc have size 0, others may grow. */
+/** Reads to the end regardless of the reported size: files in /proc have size 0, and others may grow. */
 async function readBounded(handle: FileHandle, path: string, maxBytes: number): Promise<Uint8Array> {
   const { size } = await handle.stat();
-  if (size > maxBytes) throw tooLargeError(path, maxBytes);
-  // One byte more than is expected shows the end of the file, or that the limit is passed.
-  let buffer = new Uint8Array(Math.min(Math.max(size, FIRST_READ_BYTES), maxBytes) + 1);
-  let length = 0;
-  while (true) {
-    const { bytesRead } = await handle.read(buffer, length, buffer.byteLength - length, null);
-    if (bytesRead === 0) return buffer.slice(0, length);
-    length += bytesRead;
-    if (length > maxBytes) throw tooLargeError(path, maxBytes);
-    if (length === buffer.byteLength) {
-      const larger = new Uint8Array(Math.min(2 * length, maxBytes + 1));
-      larger.set(buffer);
-      buffer = larger;
-    }
-  }
+  const read = async (buffer: Uint8Array) => (await handle.read(buffer, 0, buffer.byteLength, null)).bytesRead || null;
+  const bytes = size > maxBytes ? null : await readToEnd({ read }, maxBytes, size);
+  if (bytes === null) throw tooLargeError(path, maxBytes);
+  return bytes;
 }
 
-/** Reads one chunk ahead, so that the disk and whoever works on a chunk are busy at the same time. */
+/** Reads one chunk ahead, so that the disk and the consumer work in parallel. */
 async function* chunksOf(handle: FileHandle, path: string): AsyncGenerator<Uint8Array, void, undefined> {
   let current = new Uint8Array(DIGEST_CHUNK_BYTES);
   let next = new Uint8Array(DIGEST_CHUNK_BYTES);
@@ -196,7 +184,7 @@ export class OsFileSystem implements LinkedFileSystem {
 
   async remove(path: string): Promise<boolean> {
     const removed = await attemptOrNull(`remove ${path}`, async () => {
-      // The runtime's remove takes empty directories too, which this port never means to remove.
+      // Deno.remove would delete an empty directory too.
       if ((await Deno.lstat(path)).isDirectory) throw errnoError("EISDIR", `remove ${path}`);
       await Deno.remove(path);
       return true;
@@ -247,12 +235,12 @@ export class OsFileSystem implements LinkedFileSystem {
   freeBytes(path: string): Promise<number> {
     return attempt(`read the free space of ${path}`, async () => {
       const info = await fsPromises.statfs(path);
-      // Blocks are counted in fragments (statvfs(3)); the runtime names them frsize where it knows them.
+      // Blocks are counted in fragments (statvfs(3)), which only some runtime versions report.
       const blockBytes = "frsize" in info && typeof info.frsize === "number" ? info.frsize : info.bsize;
       return info.bavail * blockBytes;
     });
   }
 }
 
-/** The one instance that programs use. */
+/** The shared instance. */
 export const osFileSystem: LinkedFileSystem = new OsFileSystem();

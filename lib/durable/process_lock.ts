@@ -1,5 +1,5 @@
 /**
- * A lock that at most one process holds, and that ends with its holder however that ends (`flock(2)`).
+ * An exclusive lock that is released however its process ends (`flock(2)`).
  *
  * @module
  */
@@ -10,7 +10,10 @@ import { errnoError, errnoOf, fileSystemError } from "./file_system.ts";
 export interface ProcessLock {
   /** The lock file. */
   readonly path: string;
-  /** Gives the lock up; idempotent. The file stays: removing it would let two processes lock two files of one name. */
+  /**
+   * Releases the lock; idempotent. The file stays: removing it would let two processes lock different files at one
+   * path.
+   */
   release(): void;
 }
 
@@ -26,7 +29,7 @@ function isAt(file: Deno.FsFile, path: string): boolean {
   }
 }
 
-/** A disk that went read-only must not keep a program from its lock: flock(2) asks for no right to write. */
+/** Falls back to read-only on a read-only disk: flock(2) does not need write access. */
 async function openLockFile(path: string): Promise<Deno.FsFile> {
   try {
     return await Deno.open(path, { read: true, write: true, create: true, mode: 0o600 });

@@ -1,9 +1,9 @@
 /**
- * Durable replacement of a whole file (seed, Recovery: "temporary files, file sync, atomic rename, and parent-directory
- * sync").
+ * Atomic, durable replacement of files and symbolic links: write a temporary, sync it, rename it, sync the directory.
+ * After a power loss the path has either its old content (or none) or all of the new; once the call returns, the new.
  *
- * After a power cut at any moment the path has either its old bytes (or is missing, if there were none) or all of the
- * new ones; once the call has returned, the new ones.
+ * A temporary is named `.<name>.<16 hex digits>.tmp`. It is in the target's directory, because a rename cannot cross
+ * file systems, and recognisable, so that leftovers of a crash can be removed safely.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
 
 /** How a file is replaced. */
 export interface ReplaceFileOptions {
-  /** Permission bits of the new file, from its creation on. */
+  /** Permission bits of the new file, set at creation. */
   readonly mode: number;
   /** Source of the temporary name. Default 64 random bits. */
   readonly suffix?: TempSuffix;
@@ -35,42 +35,34 @@ async function createTemp(
   }
 }
 
-/**
- * Removes what a failed call leaves behind. The first failure is the one that the caller must see, so a second one here
- * is dropped; the leftover is then found by `removeStaleTemps`.
- */
-export async function discardTemp(fs: FileSystem, temp: string, file?: WritableFile): Promise<void> {
+/** Ignores errors, so that the caller sees the original failure; {@link removeStaleTemps} collects any leftover. */
+async function discardTemp(fs: FileSystem, temp: string, file?: WritableFile): Promise<void> {
   await file?.close().catch(() => {});
   await fs.remove(temp).catch(() => {});
 }
 
 /**
- * Renames a file whose data is durable already over another path, and makes that durable too.
+ * Durably renames an already synced file, replacing `to`.
  *
- * @param fs The file system
- * @param from A synced file
- * @param to Where it goes; what stood there is replaced
  * @throws {FleetError} `E_FSYNC`, fatal, when a directory cannot be synced; `E_FS_*` when nothing was renamed
  */
 export async function renameDurably(fs: FileSystem, from: string, to: string): Promise<void> {
   await fs.rename(from, to);
   const source = splitPath(from).directory;
   const destination = splitPath(to).directory;
-  // The new name first: the loss of the old one must not become durable before it.
+  // The new entry must be durable before the removal of the old one is.
   await syncDirectory(fs, destination);
   if (source !== destination) await syncDirectory(fs, source);
 }
 
 /**
- * Replaces a file by what a writer puts into it, for content that does not fit into memory. When the writer throws, the
- * old file is untouched and the temporary one gone.
+ * Replaces a file with streamed content. If the writer throws, the old file is untouched and the temporary is removed.
  *
  * @param fs The file system
- * @param path What is replaced; its directory must exist
+ * @param path The file to replace; its directory must exist
  * @param options Mode and temporary name
- * @param writeContent Writes the content; must neither sync nor close. It is told the temporary path, from which it may
- * rename the file away before it throws
- * @returns what the writer returned
+ * @param writeContent Writes the content; must neither sync nor close. It may rename `temp` away before it throws
+ * @returns the writer's result
  * @throws {FleetError} `E_FSYNC`, fatal; `E_FS_*` with the old file intact
  */
 export async function replaceFileWith<T>(
@@ -97,11 +89,11 @@ export async function replaceFileWith<T>(
 }
 
 /**
- * Replaces a file by the given bytes.
+ * Replaces a file with the given bytes.
  *
  * @param fs The file system
- * @param path What is replaced; its directory must exist
- * @param bytes The whole new content
+ * @param path The file to replace; its directory must exist
+ * @param bytes The new content
  * @param options Mode and temporary name
  * @throws {FleetError} `E_FSYNC`, fatal; `E_FS_*` with the old file intact
  */
@@ -114,7 +106,7 @@ export function replaceFile(
   return replaceFileWith(fs, path, options, (file) => file.write(bytes));
 }
 
-/** The target of a link, or null when the path is free or has something that is no link, which is replaced. */
+/** Null when the path is missing or is not a link. */
 async function currentTarget(fs: FileSystem, linkPath: string): Promise<string | null> {
   try {
     return await fs.readLink(linkPath);
@@ -129,9 +121,9 @@ async function currentTarget(fs: FileSystem, linkPath: string): Promise<string |
  *
  * @param fs The file system
  * @param linkPath The link; its directory must exist
- * @param target What it shall point at; need not exist
+ * @param target The new target, which need not exist
  * @param suffix Random part of the temporary name. Default 64 random bits
- * @returns whether it pointed elsewhere before
+ * @returns whether the link changed
  * @throws {FleetError} `E_FSYNC`, fatal; `E_FS_*` with the old link intact
  */
 export async function selectLink(
@@ -152,7 +144,7 @@ export async function selectLink(
       throw error;
     }
   }
-  // Also when it points there already: a crash before the last sync may have left the name in memory only.
+  // Even if unchanged: an earlier call may have crashed between rename and sync.
   await syncDirectory(fs, directory);
   return changed;
 }
@@ -167,44 +159,27 @@ export function randomSuffix(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/**
- * Splits a path into directory and name.
- *
- * @param path An absolute path that names an entry
- */
+/** Splits an absolute path into directory and name. */
 export function splitPath(path: string): { directory: string; name: string } {
   const slash = path.lastIndexOf("/");
   return { directory: slash <= 0 ? "/" : path.slice(0, slash), name: path.slice(slash + 1) };
 }
 
-/**
- * Joins a directory and a name.
- *
- * @param directory The directory
- * @param name The entry in it
- */
 export function joinPath(directory: string, name: string): string {
   return directory === "/" ? `/${name}` : `${directory}/${name}`;
 }
 
-/**
- * A temporary path beside a target.
- *
- * @param path The target
- * @param suffix Random part. Default 64 random bits
- */
+/** A temporary path beside a target. */
 export function tempPath(path: string, suffix: TempSuffix = randomSuffix): string {
   const { directory, name } = splitPath(path);
   return joinPath(directory, `.${name}.${suffix()}.tmp`);
 }
 
 /**
- * Removes temporary files that a crash left. The caller must hold the lock of the directory's one writer: a living
- * writer's temporary file looks the same.
+ * Removes temporaries left by a crash. The caller must hold the directory's lock: a live writer's temporary looks the
+ * same.
  *
- * @param fs The file system
- * @param directory Where to look; missing is empty
- * @param name Name of the target whose leftovers go. Default those of every target
+ * @param name Only this target's temporaries. Default all
  * @returns how many were removed
  */
 export async function removeStaleTemps(fs: FileSystem, directory: string, name?: string): Promise<number> {

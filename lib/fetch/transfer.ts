@@ -1,43 +1,51 @@
 /**
- * The bytes of an artifact, over as many connections as it takes: request, rules, and the body counted and watched.
+ * Downloads an artifact over as many connections as it takes.
+ *
+ * Only the SHA-256 decides whether the bytes are the artifact. ETags and content types neither reject nor bind them,
+ * because each part may come from a different mirror.
  *
  * @module
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { DIGEST_CHUNK_BYTES, FETCH_PROGRESS_MIN_BYTES, FETCH_READ_BYTES } from "../../contracts/limits.ts";
+import { onAbort, pause } from "../async.ts";
 import type { Clock } from "../deadline.ts";
-import { bodyError, encodingError, fetchError, type FetchPlace, pageError, statusError } from "../http/fetch_error.ts";
-import { type FetchRun, pauseBeforeRepeat } from "../http/fetch_run.ts";
+import {
+  bodyError,
+  encodingError,
+  fetchError,
+  type FetchSubject,
+  pageError,
+  statusError,
+} from "../http/fetch_error.ts";
+import { type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
 import { encodingOf, isPage } from "../http/request.ts";
 
-/** What is transferred. */
-export interface TransferSource {
+interface TransferSource {
   readonly run: FetchRun;
-  /** Most bytes of the whole artifact. */
+  /** Size limit of the whole artifact. */
   readonly maxBytes: number;
-  /** Bytes from its start that are there already. */
+  /** Bytes already downloaded. */
   readonly offsetBytes: number;
-  /** Sends the request for the bytes with these headers; whoever aborts the connection ends it. */
+  /** Sends the request with these extra headers. Aborting `connection` closes it. */
   send(headers: Readonly<Record<string, string>>, connection: AbortController): Promise<Response>;
-  /** Whether what is there is the artifact; without it every answer that ends is taken for it. */
+  /** Whether the bytes so far are the artifact. Without it, any complete response is accepted. */
   readonly isWhole: (() => boolean) | undefined;
 }
 
-/** The progress of a transfer, which tells the next connection where to take up. */
-interface Transfer extends FetchPlace {
+interface Transfer extends FetchSubject {
   readonly source: TransferSource;
-  /** Bytes from the artifact's start that have been yielded or were there before. */
+  /** Where the next connection resumes. */
   offsetBytes: number;
-  /** Whether more than one answer, or an earlier fetch, has a part in them. */
+  /** Whether the bytes come from more than one response, counting earlier fetches. */
   isPieced: boolean;
 }
 
 /**
- * Yields the bytes of an artifact, one connection after the other, each taking up where the last one broke. It ends as soon
- * as the artifact is there, however the last connection ended.
+ * Yields an artifact's bytes, resuming after each broken connection. It succeeds as soon as the artifact is complete,
+ * however the last connection ended.
  *
- * @param source What is transferred
- * @throws {FleetError} `E_FETCH_*`; `E_FETCH_RANGE` when the parts are not of one artifact, which then must be begun anew
+ * @throws {FleetError} `E_FETCH_*`; `E_FETCH_RANGE` when the parts do not add up and the download must start over
  */
 export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Array, void, void> {
   const { run, offsetBytes, isWhole } = source;
@@ -50,25 +58,25 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
     } catch (error) {
       if (state.offsetBytes > before && isWhole?.() === true) return;
       fruitless = state.offsetBytes - before >= FETCH_PROGRESS_MIN_BYTES ? 0 : fruitless + 1;
-      await pauseBeforeRepeat(run, error, fruitless);
+      await pauseBeforeRetry(run, error, fruitless);
       continue;
     }
     if (isWhole === undefined || isWhole()) return;
-    if (state.isPieced) throw misfit(state);
+    if (state.isPieced) throw mismatchedParts(state);
     if (encoding === undefined) return;
     throw encodingError(state, encoding);
   }
 }
 
-function misfit(place: FetchPlace): FleetError {
+function mismatchedParts(subject: FetchSubject): FleetError {
   const problem = "what came over several connections is not one artifact";
-  return fetchError(place, "E_FETCH_RANGE", problem, "environment");
+  return fetchError(subject, "E_FETCH_RANGE", problem, "environment");
 }
 
-/** Reads a body; silence breaks the connection. */
+/** Reads a body and detects stalls. */
 class WatchedBody {
   readonly #reader: ReadableStreamBYOBReader;
-  // Reading into a buffer of ours costs half of what the runtime's own one per piece does.
+  // Reusing one buffer costs half as much as letting the runtime allocate one per read.
   #buffer = new ArrayBuffer(FETCH_READ_BYTES);
   #waitingSinceMs: number | null = null;
 
@@ -86,26 +94,22 @@ class WatchedBody {
       this.#buffer = value.buffer;
       return value;
     } finally {
-      // The reader's own pauses, such as a slow disk, are no silence of the server.
+      // Time spent by the consumer, on a slow disk for example, is not a stall.
       this.#waitingSinceMs = null;
     }
   }
 
-  /** Aborts the connection once a read has waited for too long; ends with `signal`. */
+  /** Calls `onStall` once a read has waited too long; stops when `signal` aborts. */
   async watch(timeoutMs: number, signal: AbortSignal, onStall: () => void): Promise<void> {
-    try {
-      for (;;) {
-        const waitedMs = this.#waitingSinceMs === null ? 0 : this.clock.monotonicMs() - this.#waitingSinceMs;
-        if (waitedMs >= timeoutMs) return onStall();
-        await this.clock.sleep(timeoutMs - waitedMs, signal);
-      }
-    } catch {
-      // The body has ended.
+    while (!signal.aborted) {
+      const waitedMs = this.#waitingSinceMs === null ? 0 : this.clock.monotonicMs() - this.#waitingSinceMs;
+      if (waitedMs >= timeoutMs) return onStall();
+      await pause(this.clock, timeoutMs - waitedMs, signal);
     }
   }
 }
 
-/** Asks for the rest of the artifact, and for the whole of a server that does not give a part. */
+/** Requests the remainder, or the whole artifact if the server refuses the range. */
 async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
   const { source: { maxBytes, send }, offsetBytes, shownUrl } = state;
   for (let isRange = offsetBytes > 0;; isRange = false) {
@@ -120,51 +124,46 @@ async function openBody(state: Transfer, connection: AbortController): Promise<[
 }
 
 /**
- * Yields the rest of the artifact over one connection. `offsetBytes` of the transfer follows what has been yielded, also
- * when it throws.
+ * Yields the remainder over one connection, keeping `state.offsetBytes` current even if it throws.
  *
- * @returns the coding that the server names, if it is one
+ * @returns the declared content encoding, if any
  */
 async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string | undefined, void> {
   const { run: { signal, clock, stallTimeoutMs }, isWhole } = state.source;
   const before = state.offsetBytes;
   signal.throwIfAborted();
   const connection = new AbortController();
-  const onAbort = () => connection.abort(signal.reason);
-  signal.addEventListener("abort", onAbort, { once: true });
-  const reading = new AbortController();
+  using _ = onAbort(signal, () => connection.abort(signal.reason));
   try {
     const [response, plan] = await openBody(state, connection);
     let endBytes = 0;
     if (response.body !== null) {
       const body = new WatchedBody(response.body, clock);
       const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no byte within ${stallTimeoutMs} ms`, "environment");
-      void body.watch(stallTimeoutMs, reading.signal, () => connection.abort(stalled));
-      endBytes = yield* counted(state, plan, body);
+      void body.watch(stallTimeoutMs, connection.signal, () => connection.abort(stalled));
+      endBytes = yield* readChunks(state, plan, body);
     }
-    // Without a length a cut looks like the end, unless another answer has ended at the same place.
+    // Without a length, truncation looks like the end. Believe it once two responses end at the same offset.
     const isEnd = plan.hasEnd || (before > 0 && endBytes === before);
     if (!isEnd && isWhole?.() !== true) throw bodyError(state, state.offsetBytes, undefined, undefined);
     return plan.encoding;
   } finally {
-    reading.abort();
-    signal.removeEventListener("abort", onAbort);
-    // Closes the connection, so that nothing more is sent than what the sockets hold already.
+    // Close the connection, so that the server stops sending.
     connection.abort(fetchError(state, "E_FETCH_CANCELED", "the fetch has ended", "environment"));
   }
 }
 
-/** Whether an agent may begin so: a program or a script. */
+/** Whether the first byte could start an ELF executable or a script. */
 function beginsAsAgent([first]: Uint8Array): boolean {
   return first === 0x7f || first === 0x23;
 }
 
 /**
- * Gathers pieces of a few KiB, as they come, into chunks that are worth a system call.
+ * Batches reads of a few KiB into chunks that are worth a system call.
  *
- * @returns where in the artifact the body has ended
+ * @returns the offset in the artifact at which the body ended
  */
-async function* counted(
+async function* readChunks(
   transfer: Transfer,
   plan: BodyPlan,
   body: WatchedBody,
@@ -184,11 +183,11 @@ async function* counted(
       broken = { error };
     }
     if (piece === undefined) break;
-    // A host may call everything a page; what begins as no agent does is one.
+    // Some hosts label everything text/html, so check the content too.
     if (plan.isPage && positionBytes === 0 && !beginsAsAgent(piece)) throw pageError(transfer);
     positionBytes += piece.byteLength;
     if (positionBytes > maxBytes) {
-      if (isContinued) throw misfit(transfer);
+      if (isContinued) throw mismatchedParts(transfer);
       if (plan.encoding !== undefined) throw encodingError(transfer, plan.encoding);
       throw fetchError(transfer, "E_FETCH_TOO_LARGE", `the body has more than ${maxBytes} bytes`, "policy");
     }
@@ -202,12 +201,12 @@ async function* counted(
     yield chunk;
     filledBytes = 0;
   }
-  // Also what came before a break: the next connection takes up after it.
+  // Flush after a break too: the next connection resumes from here.
   if (filledBytes > 0) {
     transfer.offsetBytes += filledBytes;
     yield chunk.subarray(0, filledBytes);
   }
-  // A body without a length ends with its connection, politely or not; our own reason to end it is another matter.
+  // A body without a length ends when its connection closes, cleanly or not, unless we aborted it.
   const isCut = broken !== undefined && (plan.hasEnd || isFleetError(broken.error));
   if (isCut || (plan.totalBytes !== undefined && positionBytes < plan.totalBytes)) {
     throw bodyError(transfer, positionBytes, plan.totalBytes, broken?.error);
@@ -215,41 +214,38 @@ async function* counted(
   return positionBytes;
 }
 
-/** What was asked for. */
-export interface AskedFor extends FetchPlace {
-  /** Most bytes of the whole artifact. */
+export interface BodyRequest extends FetchSubject {
+  /** Size limit of the whole artifact. */
   readonly maxBytes: number;
-  /** Bytes from its start that are there already. */
+  /** Bytes already downloaded. */
   readonly offsetBytes: number;
-  /** Whether only the rest after them was asked for. */
+  /** Whether only the remainder was requested. */
   readonly isRange: boolean;
 }
 
-/** What a response's body is. */
+/** How to read a response's body. */
 export interface BodyPlan {
-  /** Bytes at its start that are there already. */
+  /** Leading bytes that are already downloaded. */
   readonly skipBytes: number;
   /** Bytes of the whole artifact, if announced. */
   readonly totalBytes: number | undefined;
-  /** Whether the end of the body can be told from a connection that breaks. */
+  /** Whether the end of the body can be distinguished from a broken connection. */
   readonly hasEnd: boolean;
-  /** The coding that the server names, if it is one. */
   readonly encoding: string | undefined;
-  /** Whether the server says that it is a web page. */
+  /** Whether the content type is HTML. */
   readonly isPage: boolean;
 }
 
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
-/** Answers to the request for a part that are none to it: the same request for the whole gets them as well. */
+/** Statuses that do not mean "ranges unsupported": a request for the whole would get them too. */
 const UNRELATED_STATUSES: ReadonlySet<number> = new Set([407, 408, 425, 429, 503, 504]);
 
-/** A length as a header gives it; undefined for what is none, which leaves the counting to the reader. */
+/** Undefined for a missing or malformed length. */
 function lengthOf(text: string | null | undefined): number | undefined {
   return text !== null && text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
-/** What is wrong with a length, if anything is. */
-function lengthError(asked: AskedFor, totalBytes: number | undefined): FleetError | undefined {
+function lengthError(asked: BodyRequest, totalBytes: number | undefined): FleetError | undefined {
   const { maxBytes, offsetBytes } = asked;
   if (totalBytes !== undefined && totalBytes > maxBytes) {
     const problem = `the server announces ${totalBytes} bytes, the limit is ${maxBytes}`;
@@ -262,22 +258,17 @@ function lengthError(asked: AskedFor, totalBytes: number | undefined): FleetErro
   return undefined;
 }
 
-/** The bytes that a part begins at, and those of the whole. */
 function partOf(headers: Headers): { readonly from?: number; readonly totalBytes?: number | undefined } {
   const range = /^bytes (\d{1,15})-\d{1,15}\/(\d{1,15}|\*)$/.exec(headers.get("content-range") ?? "");
   return range === null ? {} : { from: Number(range[1]), totalBytes: lengthOf(range[2]) };
 }
 
 /**
- * Checks a response before its body is read.
+ * Checks a response's status and headers before its body is read.
  *
- * @param asked What was asked for
- * @param status Its status
- * @param headers Its headers
- * @throws {FleetError} `E_FETCH_*`; the body must then not be read. `E_FETCH_RANGE` says that the server does not give a
- * part, or has less than what is there
+ * @throws {FleetError} `E_FETCH_*`; `E_FETCH_RANGE` when the server refuses the range or has fewer bytes than we do
  */
-export function planBody(asked: AskedFor, status: number, headers: Headers): BodyPlan {
+export function planBody(asked: BodyRequest, status: number, headers: Headers): BodyPlan {
   if (REDIRECTS.has(status)) {
     throw fetchError(asked, "E_FETCH_REDIRECT", `the server redirects (status ${status})`, "policy");
   }

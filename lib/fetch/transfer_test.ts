@@ -1,16 +1,16 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { type AskedFor, type BodyPlan, planBody } from "./transfer.ts";
+import { type BodyPlan, type BodyRequest, planBody } from "./transfer.ts";
 
 const MAX_BYTES = 1_000;
 const REST = { offsetBytes: 10, isRange: true };
 
-function plan(some: Partial<AskedFor>, status: number, headers: Record<string, string>): BodyPlan {
+function plan(some: Partial<BodyRequest>, status: number, headers: Record<string, string>): BodyPlan {
   const asked = { shownUrl: "https://host/agent", maxBytes: MAX_BYTES, offsetBytes: 0, isRange: false, ...some };
   return planBody(asked, status, new Headers(headers));
 }
 
-function refusal(some: Partial<AskedFor>, status: number, headers: Record<string, string> = {}): string {
+function refusal(some: Partial<BodyRequest>, status: number, headers: Record<string, string> = {}): string {
   const error = assertThrows(() => plan(some, status, headers), FleetError);
   assertEquals(error.retry, error.failureClass === "environment" ? "transient" : "permanent");
   return `${error.code} ${error.failureClass}`;

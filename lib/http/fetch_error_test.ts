@@ -4,7 +4,7 @@ import {
   bodyError,
   busyPauseMs,
   fetchError,
-  isWorthRepeating,
+  isRetryable,
   requestError,
   retryAfterMs,
   shownUrl,
@@ -42,7 +42,7 @@ Deno.test("requestError() sorts by what the runtime says and not by what the URL
   ];
   for (const [detail, code] of cases) {
     const error = requestError(PLACE, foreign(detail));
-    assertEquals([error.code, error.failureClass, isWorthRepeating(error)], [code, "environment", true], detail);
+    assertEquals([error.code, error.failureClass, isRetryable(error)], [code, "environment", true], detail);
     assertStringIncludes(error.message, "Cannot fetch https://host/agent: ");
   }
 });
@@ -64,16 +64,16 @@ Deno.test("bodyError() says how much came", () => {
   assertEquals(fetchError(PLACE, "E_FETCH_RANGE", "x", "policy").retry, "permanent");
 });
 
-Deno.test("isWorthRepeating() is true for faults of the environment that may pass by themselves", () => {
+Deno.test("isRetryable() is true for faults of the environment that may pass by themselves", () => {
   const environment = (code: string) => fetchError(PLACE, code, "x", "environment");
   for (const code of ["E_FETCH_CONNECT", "E_FETCH_DNS", "E_FETCH_TRUNCATED", "E_FETCH_TIMEOUT", "E_FETCH_STATUS"]) {
-    assertEquals(isWorthRepeating(environment(code)), true, code);
-    assertEquals(isWorthRepeating(fetchError(PLACE, code, "x", "policy")), false, code);
+    assertEquals(isRetryable(environment(code)), true, code);
+    assertEquals(isRetryable(fetchError(PLACE, code, "x", "policy")), false, code);
   }
   for (const code of ["E_FETCH_RANGE", "E_FETCH_CANCELED", "E_FETCH_CA_FILE"]) {
-    assertEquals(isWorthRepeating(environment(code)), false, code);
+    assertEquals(isRetryable(environment(code)), false, code);
   }
-  assertEquals(isWorthRepeating(new TypeError("x")), false);
+  assertEquals(isRetryable(new TypeError("x")), false);
 });
 
 Deno.test("a server asks to wait in seconds or until a date, which its own clock gives a meaning", () => {

@@ -1,25 +1,24 @@
 /**
- * Which proxy of the environment leads to a host. Pure.
+ * Connects to a host directly or through the proxy that the environment configures.
  *
- * The variables are read as curl reads them, so that one setting serves every program of a machine: lower case before
- * upper case, `https_proxy` before `all_proxy`. `no_proxy` takes `*.example` and `host:port` besides.
+ * The variables are read as curl reads them, so that one setting serves every program: lower case before upper case,
+ * `https_proxy` before `all_proxy`. `no_proxy` also accepts `*.example` and `host:port`.
  *
  * @module
  */
 import { canonicalIp } from "../../contracts/workload_rules.ts";
+import { onAbort } from "../async.ts";
 
-/** Reads a variable of the environment. */
 export type Environment = (name: string) => string | undefined;
 
-/** A proxy. */
-export interface Proxy {
-  /** Its URL, with its login. */
+interface Proxy {
+  /** Includes the credentials. */
   readonly url: string;
   readonly hostname: string;
   readonly port: number;
 }
 
-/** Schemes of the proxies that the runtime can speak to, with their ports. */
+/** Default ports of the proxy schemes that the runtime supports. */
 const PROXY_PORTS: Readonly<Record<string, number>> = {
   "http:": 80,
   "https:": 443,
@@ -27,30 +26,20 @@ const PROXY_PORTS: Readonly<Record<string, number>> = {
   "socks5h:": 1_080,
 };
 
-/** The first of some variables that is set and not empty. */
+/** The first variable that is set and not empty. */
 function firstOf(environment: Environment, ...names: readonly string[]): string | undefined {
   return names.map(environment).find((value) => value !== undefined && value !== "");
 }
 
-/**
- * What the environment names as the proxy for https; undefined for nothing.
- *
- * @param environment The environment
- */
-export function namedProxy(environment: Environment): string | undefined {
+function namedProxy(environment: Environment): string | undefined {
   return firstOf(environment, "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY");
 }
 
-/**
- * The proxy for a URL; undefined where it is reached without one.
- *
- * @param url An https URL
- * @param environment The environment
- */
+/** The proxy for an https URL; undefined for a direct connection. */
 export function proxyFor(url: string, environment: Environment): Proxy | undefined {
   const value = namedProxy(environment);
   const exceptions = firstOf(environment, "no_proxy", "NO_PROXY") ?? "";
-  if (value === undefined || isExcepted(new URL(url), exceptions)) return undefined;
+  if (value === undefined || bypassesProxy(new URL(url), exceptions)) return undefined;
   const text = value.includes("://") ? value : `http://${value}`;
   if (!URL.canParse(text)) return undefined;
   const { protocol, username, password, hostname, port } = new URL(text);
@@ -60,21 +49,20 @@ export function proxyFor(url: string, environment: Environment): Proxy | undefin
   return { url: `${protocol}//${login}${hostname}:${usedPort}`, hostname: bare(hostname), port: usedPort };
 }
 
-/** Whether a list of exceptions names the host. */
-function isExcepted({ hostname, port }: URL, list: string): boolean {
+function bypassesProxy({ hostname, port }: URL, list: string): boolean {
   return list.toLowerCase().split(/[\s,]+/).filter((entry) => entry !== "").some((entry) => {
-    // A plain IPv6 address has more than one colon; before a port it stands in brackets.
+    // An IPv6 address needs brackets before a port.
     const [, host = entry, onlyPort] = /^([^:]+|\[.+\]):(\d+)$/.exec(entry) ?? [];
-    return (onlyPort === undefined || onlyPort === (port || "443")) && isNamedBy(bare(hostname), bare(host));
+    return (onlyPort === undefined || onlyPort === (port || "443")) && matchesEntry(bare(hostname), bare(host));
   });
 }
 
-/** A host without what does not tell it from others: the brackets of an address, the dot at the end of a name. */
+/** Strips the brackets of an address and the trailing dot of a name. */
 function bare(host: string): string {
   return host.replace(/^\[(.+)\]$/, "$1").replace(/\.$/, "");
 }
 
-function isNamedBy(host: string, entry: string): boolean {
+function matchesEntry(host: string, entry: string): boolean {
   if (entry === "*") return true;
   const bits = addressBits(host);
   if (bits === undefined) {
@@ -83,7 +71,7 @@ function isNamedBy(host: string, entry: string): boolean {
   }
   const [, network = "", length = "128"] = /^([^/]+)(?:\/(\d{1,3}))?$/.exec(entry) ?? [];
   const isIpv4 = !host.includes(":");
-  // An IPv4 address is written behind 96 bits that all of them share.
+  // IPv4 addresses are mapped into IPv6 behind a 96-bit prefix.
   const counted = (isIpv4 ? 96 : 0) + Number(length);
   return isIpv4 === !network.includes(":") && addressBits(network)?.slice(0, counted) === bits.slice(0, counted);
 }
@@ -100,18 +88,16 @@ function addressBits(host: string): string | undefined {
 const environment = (name: string) => Deno.env.get(name);
 
 /**
- * Makes a client for the host of a URL, through the proxy of the environment that leads there, if one does.
+ * Creates a client for a URL's host that trusts `caCerts` (PEM) in addition to the built-in CAs.
  *
- * @param url Where it goes
- * @param caCerts Authorities that are trusted beside the built-in ones, PEM
- * @throws {Error} when one of them is no certificate
+ * @throws {Error} when a certificate is invalid
  */
 export function createClient(url: string, caCerts: string[]): Deno.HttpClient {
-  // A flow-control window of HTTP/2 would let megabytes arrive that an aborted fetch throws away.
+  // HTTP/2's flow-control window would let megabytes arrive that an aborted fetch throws away.
   const options = { caCerts, http2: false };
   if (namedProxy(environment) === undefined) return Deno.createHttpClient(options);
   const proxy = proxyFor(url, environment);
-  // The runtime reads the environment's exceptions right here, by rules of its own; nothing else keeps it from a proxy.
+  // The runtime reads NO_PROXY here, with different rules, and has no option to bypass a proxy.
   const exceptions = environment("NO_PROXY");
   Deno.env.set("NO_PROXY", proxy === undefined ? "*" : "");
   try {
@@ -123,12 +109,10 @@ export function createClient(url: string, caCerts: string[]): Deno.HttpClient {
 }
 
 /**
- * Makes a connection of its own to the first host on the way to a URL, and closes it: to its proxy, or to the server,
- * which must then speak TLS. The runtime does not tell when a request of its own has one.
+ * Opens and closes a test connection to the first hop: TCP to the proxy, or TLS to the server. The runtime does not
+ * report when a request has connected.
  *
- * @param url An https URL
- * @param signal Ends the try
- * @throws whatever keeps the connection from being made
+ * @throws whatever prevents the connection
  */
 export async function tryConnection(url: string, signal: AbortSignal): Promise<void> {
   const { hostname, port } = new URL(url);
@@ -141,12 +125,7 @@ export async function tryConnection(url: string, signal: AbortSignal): Promise<v
   });
   if (proxy !== undefined) return tcp.close();
   using conn = await Deno.startTls(tcp, { hostname: host });
-  const close = () => conn[Symbol.dispose]();
-  signal.addEventListener("abort", close, { once: true });
-  try {
-    signal.throwIfAborted();
-    await conn.handshake();
-  } finally {
-    signal.removeEventListener("abort", close);
-  }
+  signal.throwIfAborted();
+  using _ = onAbort(signal, () => conn[Symbol.dispose]());
+  await conn.handshake();
 }

@@ -1,23 +1,19 @@
 /**
- * The authorities that a connection trusts beside those of the runtime: the system's store, and a file that the
- * configuration names. All connections of all programs take them from here, and read them anew each time: a store that
- * was updated counts for the next connection, and nothing of it stays in memory.
+ * The CAs that every connection trusts in addition to the runtime's: the system store and a configured file. They are
+ * read for each connection, so updates apply without a restart and nothing stays in memory.
  *
  * @module
  */
 import { errorText } from "../../contracts/errors.ts";
 import { CA_BUNDLE_MAX_BYTES, CA_FOLDER_FILES_MAX } from "../../contracts/limits.ts";
 
-/**
- * Places of authorities: files in PEM, and folders with a file for each. They stand in groups, and the first place of a
- * group that holds any is the one that counts.
- */
+/** Groups of PEM files and directories. In each group, the first path that contains certificates is used. */
 export type AuthorityPlaces = readonly (readonly string[])[];
 
 const USUAL_PLACES: AuthorityPlaces = [[
   // Debian, Ubuntu, Alpine, Arch
   "/etc/ssl/certs/ca-certificates.crt",
-  // Fedora, Red Hat; newer ones have the second alone
+  // Fedora, Red Hat; newer versions have only the second
   "/etc/pki/tls/certs/ca-bundle.crt",
   "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
   // openSUSE
@@ -29,12 +25,7 @@ const USUAL_PLACES: AuthorityPlaces = [[
   "/etc/pki/tls/certs",
 ]];
 
-/**
- * Where the authorities of the system stand. As for other tools, what `SSL_CERT_FILE` and `SSL_CERT_DIR` name takes the
- * place of the usual store.
- *
- * @param environment The environment, as a lookup
- */
+/** The system store. As in other tools, `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the usual paths. */
 export function systemPlaces(environment: (name: string) => string | undefined): AuthorityPlaces {
   const named = [environment("SSL_CERT_FILE") ?? "", ...(environment("SSL_CERT_DIR") ?? "").split(":")];
   const places = named.filter((path) => path !== "").map((path) => [path]);
@@ -43,11 +34,7 @@ export function systemPlaces(environment: (name: string) => string | undefined):
 
 const CERTIFICATE_REGEXP = /-----BEGIN (?:X509 )?CERTIFICATE-----([^-]*)-----END /g;
 
-/**
- * The certificates of a text, each as PEM of its own: of two that stand in one line the runtime sees the first alone.
- *
- * @param pem PEM, with anything between the certificates
- */
+/** Splits a PEM bundle. The runtime misses a certificate that starts on the line where the previous one ends. */
 export function certificatesIn(pem: string): string[] {
   return Array.from(
     pem.matchAll(CERTIFICATE_REGEXP),
@@ -72,7 +59,7 @@ function certificatesOfFolder(folder: string): string[] {
   return counted.flatMap((name) => orNone(() => certificatesOf(`${folder}/${name}`)));
 }
 
-/** What is not there or cannot be read is for the system's owner to see to: the rest counts all the same. */
+/** A missing or unreadable part of the system store must not disable the rest. */
 function orNone(read: () => string[]): string[] {
   try {
     return read();
@@ -106,18 +93,15 @@ function isUsable(caCerts: string[]): boolean {
   }
 }
 
-/** Without those that the runtime cannot read: one of them would make it refuse all. */
+/** Drops certificates that the runtime cannot parse: one of them would make it reject them all. */
 function usable(certificates: string[]): string[] {
   return isUsable(certificates) ? certificates : certificates.filter((certificate) => isUsable([certificate]));
 }
 
 /**
- * Reads the authorities for one connection.
+ * Reads `caFile` and the system store, for the runtime's `caCerts`.
  *
- * @param caFile A file in PEM whose authorities are trusted beside those of the system
- * @param places Where those of the system stand. Default {@link systemPlaces} of this process
- * @returns certificates in PEM, for the runtime's `caCerts`
- * @throws {Error} when the file cannot be read or holds no certificate that can be used; its message begins with the path
+ * @throws {Error} naming `caFile` when it is unreadable or has no usable certificate
  */
 export function trustedAuthorities(
   caFile: string | undefined,

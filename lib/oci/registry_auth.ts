@@ -1,21 +1,20 @@
 /**
- * Reads what a registry asks for with status 401 (RFC 9110, 11.6.1; Distribution token authentication). Pure: the text
- * comes from outside and may be anything.
+ * The formats of registry authentication: challenges (RFC 9110, 11.6.1), Distribution bearer tokens, and the auth file
+ * of `docker login` and `podman login`. Everything that a registry sends is untrusted.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { OCI_CHALLENGE_MAX_CHARS, OCI_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
 import { parseWrittenJson, type WrittenJson } from "../config/written_text.ts";
 
-/** What a registry asks for. */
 export type Challenge =
   | { readonly kind: "basic" }
-  /** Where a token is to be had, and for what. */
   | { readonly kind: "bearer"; readonly realm: string; readonly service?: string; readonly scope?: string };
 
 const TOKEN_SOURCE = "[!#$%&'*+.^_`|~\\w-]+";
-/** A scheme with the first of its parameters, or the next parameter; separators stand before it. */
+/** Leading separators, an optional scheme, and one parameter. */
 const PART_REGEXP = new RegExp(
   `[\\s,]*(?:(${TOKEN_SOURCE})[ \\t]+)?(${TOKEN_SOURCE})[ \\t]*=[ \\t]*(?:"((?:[^"\\\\]|\\\\.)*)"|(${TOKEN_SOURCE}))`,
   "y",
@@ -27,7 +26,7 @@ interface Scheme {
   readonly parameters: Map<string, string>;
 }
 
-/** What can be read, up to the first thing that cannot. */
+/** Parses up to the first malformed part. */
 function schemesOf(header: string): Scheme[] {
   const schemes: Scheme[] = [];
   for (let at = 0; at < header.length;) {
@@ -44,7 +43,7 @@ function schemesOf(header: string): Scheme[] {
     const [, scheme, name = "", quoted, plain = ""] = part;
     if (scheme !== undefined) schemes.push({ name: scheme.toLowerCase(), parameters: new Map() });
     const parameters = schemes.at(-1)?.parameters;
-    // The first of two is what other readers take.
+    // The first duplicate wins, as in other clients.
     if (parameters?.has(name.toLowerCase()) === false) {
       parameters.set(name.toLowerCase(), quoted === undefined ? plain : quoted.replaceAll(/\\(.)/g, "$1"));
     }
@@ -53,51 +52,33 @@ function schemesOf(header: string): Scheme[] {
   return schemes;
 }
 
-/**
- * The challenges of a `WWW-Authenticate` header that this library can answer, in its order.
- *
- * @param header The header, or null
- */
+/** The supported challenges of a `WWW-Authenticate` header, in order. */
 export function parseChallenges(header: string | null): Challenge[] {
   if (header === null || header.length > OCI_CHALLENGE_MAX_CHARS) return [];
   return schemesOf(header).flatMap(({ name, parameters }): Challenge[] => {
     if (name === "basic") return [{ kind: "basic" }];
     const realm = parameters.get("realm");
     if (name !== "bearer" || realm === undefined) return [];
-    const service = parameters.get("service");
-    const scope = parameters.get("scope");
-    return [{
-      kind: "bearer",
-      realm,
-      ...(service === undefined ? {} : { service }),
-      ...(scope === undefined ? {} : { scope }),
-    }];
+    return [defined({ kind: "bearer", realm, service: parameters.get("service"), scope: parameters.get("scope") })];
   });
 }
 
-/** Who asks. */
 export interface RegistryLogin {
   readonly user: string;
   readonly password: string;
 }
 
-/** Scopes as registries write them; anything else would be a way to put parameters into the request. */
+/** Other characters could inject parameters into the token request. */
 const SCOPE_REGEXP = /^[\w./:,* -]{1,1024}$/;
 
-/**
- * The URL that gives a token.
- *
- * @param challenge What the registry asks for
- * @param scope The scope where it names none
- * @returns the URL, or what is wrong with the challenge
- */
+/** The URL to request a token from. `scope` applies when the challenge has none. */
 export function tokenUrl(
   challenge: Extract<Challenge, { kind: "bearer" }>,
   scope: string,
 ): { readonly url: string } | { readonly problem: string } {
   if (!URL.canParse(challenge.realm)) return { problem: "it names no URL for tokens" };
   const url = new URL(challenge.realm);
-  // A token service in plain text would tell everybody on the way what to answer.
+  // Plain HTTP would expose credentials and token.
   if (url.protocol !== "https:") return { problem: "its tokens do not come over https" };
   if (url.username !== "" || url.password !== "") return { problem: "its URL for tokens has credentials" };
   const wanted = challenge.scope ?? scope;
@@ -108,11 +89,7 @@ export function tokenUrl(
   return { url: url.href };
 }
 
-/**
- * The token in a service's answer; undefined when there is none that can be sent.
- *
- * @param value The parsed JSON
- */
+/** The token in a token service's JSON, if it can be sent in a header. */
 export function tokenOf(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   const answer = value as Readonly<Record<string, unknown>>;
@@ -125,22 +102,19 @@ function usage(file: string, problem: string): FleetError {
   return new FleetError(`Cannot use ${file}: ${problem}`, { code: "E_USAGE" });
 }
 
-/** Docker Hub's registry is reached under one name, and its login is written under another. */
+/** Docker Hub's login is stored under a different name than its registry host. */
 const DOCKER_HUB_HOSTS: ReadonlySet<string> = new Set(["registry-1.docker.io", "index.docker.io", "docker.io"]);
 
-/** The names under which the login of a registry may stand, the most usual first. */
+/** The keys under which a registry's login may be stored, most common first. */
 function namesOf(host: string): string[] {
   const hosts = DOCKER_HUB_HOSTS.has(host) ? [host, "index.docker.io", "docker.io"] : [host];
   return hosts.flatMap((name) => [name, `https://${name}/v1/`, `https://${name}`, `https://${name}/v2/`]);
 }
 
 /**
- * The login of a registry; undefined when the file has none for it.
+ * Looks up `host` (with its port, if any) in the text of an auth file.
  *
- * @param text Content of the file
- * @param host The registry, with a port if the reference has one
- * @param file Its name, for messages
- * @throws {FleetError} `E_USAGE` when it cannot be used; its message holds no secret
+ * @throws {FleetError} `E_USAGE` when the file is unusable; the message contains no secret
  */
 export function loginOf(text: string, host: string, file: string): RegistryLogin | undefined {
   let document: WrittenJson;

@@ -1,21 +1,22 @@
 /**
- * Requests to one repository of a registry (OCI Distribution Specification 1.1): the login that it asks for, documents
- * with their digests, and blobs wherever it keeps them.
+ * A client for one repository (OCI Distribution Specification 1.1): authentication, manifests and blobs.
  *
- * Without a login everything is anonymous: what a registry gives is asked for with a token that anybody gets. A login
- * goes to the registry's host and to the token service that it names, over https, and nowhere else.
+ * Without a login it uses anonymous tokens. A login is sent only to the registry and its token service, over https.
  *
  * @module
  */
 import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import type { Architecture } from "../../contracts/formats.ts";
 import { OCI_MANIFEST_MAX_BYTES, OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../contracts/limits.ts";
 import {
+  manifestFor,
   OCI_INDEX_TYPE,
   OCI_MANIFEST_TYPE,
   type OciDescriptor,
   type OciDocument,
   ociDocument,
+  type OciManifest,
 } from "../../contracts/oci_artifact.ts";
 import type { OciReference } from "../../contracts/oci_reference.ts";
 import { fetchError, statusError } from "../http/fetch_error.ts";
@@ -23,17 +24,16 @@ import type { FetchRun } from "../http/fetch_run.ts";
 import { encodingOf, openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../http/request.ts";
 import { type Challenge, parseChallenges, type RegistryLogin, tokenOf, tokenUrl } from "./registry_auth.ts";
 
-/** How a session asks. */
-export interface RegistrySessionOptions {
-  /** Default nobody. */
-  readonly login?: RegistryLogin;
-  /** Whether redirects of blobs are followed. Default true */
-  readonly followRedirects?: boolean;
-  /** What is done with the repository. Default `pull` */
+interface RegistrySessionOptions {
+  /** Default anonymous. */
+  readonly login?: RegistryLogin | undefined;
+  /** Whether to follow blob redirects. Default true. */
+  readonly followRedirects?: boolean | undefined;
+  /** The token's scope. Default `pull`. */
   readonly actions?: "pull" | "pull,push";
 }
 
-/** A document of a registry, with the digest of its bytes. */
+/** A manifest or index. */
 export interface RegistryDocument {
   readonly document: OciDocument;
   readonly mediaType: string;
@@ -44,7 +44,6 @@ export interface RegistryDocument {
 
 const DOCUMENT_TYPES = `${OCI_INDEX_TYPE}, ${OCI_MANIFEST_TYPE}`;
 
-/** Requests to one repository. */
 export class RegistrySession {
   readonly #run: FetchRun;
   readonly #base: string;
@@ -52,13 +51,6 @@ export class RegistrySession {
   readonly #options: RegistrySessionOptions;
   #authorization: string | undefined;
 
-  /**
-   * A session.
-   *
-   * @param run The fetch that it is part of
-   * @param reference The repository
-   * @param options Login and redirects
-   */
   constructor(
     run: FetchRun,
     reference: Pick<OciReference, "host" | "repository">,
@@ -70,17 +62,14 @@ export class RegistrySession {
     this.#options = options;
   }
 
-  /** The URL of something in the repository. */
   url(path: string): string {
     return `${this.#base}/v2/${this.#repository}/${path}`;
   }
 
   /**
-   * Sends a request to the registry and reads the answer whole; logs in where the registry asks for it.
+   * Sends a request, authenticating if challenged, and reads the response into memory.
    *
-   * @param request What is asked
-   * @param maxBytes Most bytes of the answer
-   * @throws {FleetError} `E_FETCH_*`; a status is no error
+   * @throws {FleetError} `E_FETCH_*`, but not for an unsuccessful status
    */
   async request(request: ServerRequest, maxBytes: number): Promise<WholeResponse> {
     const send = () => requestWhole(this.#run, this.#authorized(request), maxBytes);
@@ -90,11 +79,9 @@ export class RegistrySession {
   }
 
   /**
-   * Reads a manifest or index.
+   * Reads a manifest or index by tag or digest, and verifies it against the digest and `expected`.
    *
-   * @param name A tag, or a digest, which the bytes must then have
-   * @param expected The descriptor that named it, if one did
-   * @throws {FleetError} `E_FETCH_*`; `E_FETCH_MANIFEST` for what is no such document
+   * @throws {FleetError} `E_FETCH_*`; `E_FETCH_MANIFEST` for an invalid document
    */
   async document(name: string, expected?: OciDescriptor): Promise<RegistryDocument> {
     const request = { url: this.url(`manifests/${name}`), headers: { accept: DOCUMENT_TYPES } };
@@ -122,13 +109,22 @@ export class RegistrySession {
   }
 
   /**
-   * Asks for a blob and follows the registry to where it keeps it.
+   * Resolves a document to the manifest for an architecture. An index may be only one level deep.
    *
-   * @param digest Its digest
-   * @param headers Headers of the request: a range
-   * @param connection Whoever aborts it ends the connection
-   * @returns the response, whatever its status is
-   * @throws {FleetError} `E_FETCH_*`; `E_FETCH_REDIRECT` for a redirect that may not be followed
+   * @throws {FleetError} `E_FETCH_*`; `E_DECODE` unless an index has exactly one agent for the architecture
+   */
+  async manifest(top: OciDocument, arch: Architecture): Promise<OciManifest> {
+    if (top.kind === "manifest") return top.manifest;
+    const entry = manifestFor(top.entries, arch);
+    const { document } = await this.document(entry.digest, entry);
+    if (document.kind === "manifest") return document.manifest;
+    throw fetchError(this.#run, "E_FETCH_MANIFEST", "its index leads to another index", "policy");
+  }
+
+  /**
+   * Requests a blob, following redirects to the registry's storage. The caller checks the status.
+   *
+   * @throws {FleetError} `E_FETCH_*`; `E_FETCH_REDIRECT` for a redirect that is not allowed
    */
   async openBlob(
     digest: string,
@@ -152,12 +148,12 @@ export class RegistrySession {
       }
       await discard(response);
       url = target.url;
-      // No authorization: it is the registry's, and not of whom the registry names.
+      // The registry's token must not reach the redirect target.
       response = await openResponse(this.#run, { url, headers }, connection);
     }
   }
 
-  /** Whether a URL is the registry's own: an upload may lead to a storage, which gets no login. */
+  /** An upload may continue on a storage host, which must not receive the login. */
   #isRegistry(url: string): boolean {
     return new URL(url).origin === new URL(this.#base).origin;
   }
@@ -175,7 +171,7 @@ export class RegistrySession {
     return statusError(this.#run, status, headers);
   }
 
-  /** Gets what a registry asks for. @returns whether the request is worth repeating */
+  /** Answers a challenge, and returns whether to repeat the request. */
   async #logIn(headers: Headers): Promise<boolean> {
     const challenges = parseChallenges(headers.get("www-authenticate"));
     const bearer = challenges.find((challenge) => challenge.kind === "bearer");
@@ -199,7 +195,7 @@ export class RegistrySession {
   async #token(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {
     const { actions = "pull" } = this.#options;
     const scope = `repository:${this.#repository}:${actions}`;
-    // A registry names what the one request needs. A token to read is no use for a repository that the push makes.
+    // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
     const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope);
     if ("problem" in asked) {
       throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry cannot be asked: ${asked.problem}`, "policy");
@@ -220,28 +216,21 @@ export class RegistrySession {
   }
 }
 
-/** The rest of an answer that is not wanted, so that its connection is free again. */
+/** Frees the connection of an unwanted response. */
 async function discard(response: Response): Promise<void> {
   await response.body?.cancel().catch(() => {});
 }
 
-/** What a response says. */
-export type RedirectTarget =
+type RedirectTarget =
   | { readonly kind: "none" }
   | { readonly kind: "follow"; readonly url: string }
-  /** What is wrong, after "redirects its blob". */
+  /** `problem` completes "redirects its blob …". */
   | { readonly kind: "refused"; readonly problem: string };
 
-/** Those after which the same request goes elsewhere; 303 would be another one, 300 and 305 name no one place. */
+/** Redirects that repeat the same request: 303 changes it, and 300 and 305 have no single target. */
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 307, 308]);
 
-/**
- * Whether a response redirects, and whether that may be followed: https to https, without credentials.
- *
- * @param from URL that was asked
- * @param status Status of the response
- * @param location Its `Location`, or null
- */
+/** Where a response redirects to. Only https URLs without credentials are allowed. */
 export function redirectTarget(from: string, status: number, location: string | null): RedirectTarget {
   if (!REDIRECTS.has(status)) return { kind: "none" };
   if (location === null || !URL.canParse(location, from)) return { kind: "refused", problem: "to nowhere" };

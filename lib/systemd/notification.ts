@@ -1,13 +1,14 @@
 /**
- * The text of a notification (sd_notify(3)): `NAME=value` lines.
+ * The sd_notify(3) protocol: datagrams of `NAME=value` lines, sent to the address in `NOTIFY_SOCKET`.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { NOTIFY_MESSAGE_MAX_BYTES, STATUS_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 
-/** What a service tells its supervisor. */
+/** What a service reports to its supervisor. */
 export interface Notification {
   /** The service has started. */
   readonly ready?: true;
@@ -15,9 +16,9 @@ export interface Notification {
   readonly stopping?: true;
   /** The service is alive. */
   readonly watchdog?: true;
-  /** What it is doing, for people: one line of at most {@link STATUS_TEXT_MAX_CHARS} characters. */
+  /** Human-readable status: one line of at most {@link STATUS_TEXT_MAX_CHARS} characters. */
   readonly status?: string;
-  /** The process that speaks. */
+  /** The sender's process id. */
   readonly mainPid?: number;
 }
 
@@ -26,14 +27,14 @@ const CONTROL_REGEXP = /[\u0000-\u001f\u007f]+/g;
 const PID_REGEXP = /^[1-9][0-9]{0,9}$/;
 
 /**
- * The datagram of a notification.
+ * Encodes a notification as a datagram.
  *
- * @param notification What to say; a status is cut to its bound and made one line
+ * @param notification Its status is truncated and put on one line
  */
 export function encodeNotification(notification: Notification): Uint8Array {
   const { ready, stopping, watchdog, status, mainPid } = notification;
   const lines: string[] = [];
-  // First, so that a receiver that reads line by line knows who speaks.
+  // First, so that a receiver that reads line by line knows the sender.
   if (mainPid !== undefined) lines.push(`MAINPID=${mainPid}`);
   if (ready === true) lines.push("READY=1");
   if (stopping === true) lines.push("STOPPING=1");
@@ -47,10 +48,10 @@ function oneLine(text: string): string {
 }
 
 /**
- * Reads a datagram. Lines that are not understood are ignored, as sd_notify(3) asks.
+ * Decodes a datagram, ignoring unknown lines as sd_notify(3) requires.
  *
  * @param bytes The datagram
- * @returns null when it is longer than {@link NOTIFY_MESSAGE_MAX_BYTES}, or says nothing that is understood
+ * @returns null when it exceeds {@link NOTIFY_MESSAGE_MAX_BYTES} or has no known line
  */
 export function decodeNotification(bytes: Uint8Array): Notification | null {
   if (bytes.byteLength > NOTIFY_MESSAGE_MAX_BYTES) return null;
@@ -80,14 +81,10 @@ export function decodeNotification(bytes: Uint8Array): Notification | null {
   return Object.keys(notification).length === 0 ? null : notification;
 }
 
-/** A datagram socket of the runtime; what it is sent to is a path, or a name that begins with a zero character. */
-export type UnixDatagram = Deno.DatagramConn;
-
 /**
- * The path that the runtime takes for an address.
+ * Converts `NOTIFY_SOCKET`, an absolute path or an abstract `@name`, to the runtime's socket path.
  *
- * @param address Value of `NOTIFY_SOCKET`
- * @throws {FleetError} `E_NOTIFY_ADDRESS` for any other kind of address
+ * @throws {FleetError} `E_NOTIFY_ADDRESS` for any other address
  */
 export function notifySocketPath(address: string): string {
   if (address.startsWith("/")) return address;
@@ -105,7 +102,7 @@ export function notifySocketPath(address: string): string {
  * @param path Where it receives; left out, it can only send
  * @throws {FleetError} `E_NOTIFY_UNSUPPORTED` when the runtime lacks the call, `E_NOTIFY_SOCKET` when it fails
  */
-export function openDatagram(path?: string): UnixDatagram {
+export function openDatagram(path?: string): Deno.DatagramConn {
   if (typeof Deno.listenDatagram !== "function") {
     throw new FleetError("Cannot notify the supervisor: the runtime was started without --unstable-net", {
       code: "E_NOTIFY_UNSUPPORTED",
@@ -113,8 +110,8 @@ export function openDatagram(path?: string): UnixDatagram {
     });
   }
   try {
-    // Without a path the socket stays unbound (measured); the runtime's types know bound sockets only.
-    const options = { transport: "unixpacket", ...(path === undefined ? {} : { path }) };
+    // Without a path the socket stays unbound, which the runtime supports but its types do not.
+    const options = defined({ transport: "unixpacket", path });
     return Deno.listenDatagram(options as Deno.UnixListenOptions & { transport: "unixpacket" });
   } catch (error) {
     throw new FleetError("Cannot open a notification socket", {

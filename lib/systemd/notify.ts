@@ -1,5 +1,8 @@
 /**
- * Tells the supervisor, systemd or the updater's process adapter, how the service is (sd_notify(3)).
+ * Both ends of sd_notify(3): a service's notifier, and the receiver used when the updater supervises the agent itself.
+ *
+ * The runtime does not expose a sender's credentials, so a message is attributed to its `MAINPID`. The socket's
+ * directory and mode control who may send.
  *
  * @module
  */
@@ -10,28 +13,27 @@ import {
   NOTIFY_RETRY_MIN_MS,
   NOTIFY_SEND_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
-import { backoffMs, type Clock, systemClock } from "../deadline.ts";
+import { Backoff, onAbort, pause } from "../async.ts";
+import { type Clock, systemClock } from "../deadline.ts";
 import {
   decodeNotification,
   encodeNotification,
   type Notification,
   notifySocketPath,
   openDatagram,
-  type UnixDatagram,
 } from "./notification.ts";
 
-/** Speaks to the supervisor of this process. */
+/** Reports to this process's supervisor. */
 export interface Notifier {
-  /** Whether there is a supervisor; without one everything else does nothing. */
+  /** Whether there is a supervisor; without one the methods do nothing. */
   readonly supervised: boolean;
   /**
-   * Sends a notification with this process's id. One that says `ready` is tried until it is delivered, since a
-   * supervisor that misses it kills a good service. Everything else is best effort: the call returns when it has been
-   * sent, has failed, or has waited {@link NOTIFY_SEND_TIMEOUT_MS}; while the supervisor does not read, only the newest
-   * status is kept.
+   * Sends a notification with this process's id. `ready` is retried until delivered, because a supervisor that misses
+   * it kills a healthy service. Everything else is best effort: the call returns once it is sent, has failed, or has
+   * waited {@link NOTIFY_SEND_TIMEOUT_MS}. While the supervisor is not reading, only the latest status is kept.
    *
-   * @param notification What to say
-   * @param signal Ends the wait for the delivery of `ready`; the call then rejects with its reason
+   * @param notification What to report
+   * @param signal Aborts the wait for `ready`; the call then rejects with its reason
    */
   notify(notification: Notification, signal?: AbortSignal): Promise<void>;
   /** Stops sending; idempotent. */
@@ -40,7 +42,7 @@ export interface Notifier {
 
 /** Options of {@link createNotifier}. */
 export interface NotifierOptions {
-  /** Value of `NOTIFY_SOCKET`; left out or empty means that there is no supervisor. */
+  /** Value of `NOTIFY_SOCKET`; absent or empty when there is no supervisor. */
   readonly address?: string | undefined;
   /** The process that the supervisor started. Default this one. */
   readonly mainPid?: number;
@@ -55,17 +57,6 @@ export const silentNotifier: Notifier = {
   close: () => {},
 };
 
-/** Wakes whoever waits for a delivery. */
-interface Delivery {
-  readonly done: Promise<void>;
-  settle(): void;
-}
-
-function delivery(): Delivery {
-  const { promise, resolve } = Promise.withResolvers<void>();
-  return { done: promise, settle: resolve };
-}
-
 function withoutReady(notification: Notification): Notification {
   const { ready: _, ...rest } = notification;
   return rest;
@@ -77,15 +68,14 @@ class SocketNotifier implements Notifier {
   readonly #mainPid: number;
   readonly #clock: Clock;
   readonly #closing = new AbortController();
-  /** What the next datagram says. Merging bounds what waits for a supervisor that does not read. */
+  /** The next datagram. Merging into one bounds the backlog when the supervisor is not reading. */
   #next: Notification = {};
-  /** Who waits for the next datagram, and who for the one that carries READY. */
-  #nextSent = delivery();
-  #readySent = delivery();
+  #nextSent = Promise.withResolvers<void>();
+  #readySent = Promise.withResolvers<void>();
   /** False once nobody waits for READY any more: a service that is stopping must not be reported as started. */
   #readyWanted = false;
   #pumping = false;
-  #socket: UnixDatagram | null = null;
+  #socket: Deno.DatagramConn | null = null;
 
   constructor(path: string, mainPid: number, clock: Clock) {
     this.#path = path;
@@ -98,7 +88,7 @@ class SocketNotifier implements Notifier {
     if (this.#closing.signal.aborted) return;
     this.#next = { ...this.#next, ...notification };
     const { ready = false } = notification;
-    const sent = ready ? this.#readySent : this.#nextSent;
+    const { promise: sent } = ready ? this.#readySent : this.#nextSent;
     if (ready) this.#readyWanted = true;
     if (!this.#pumping) this.#pump();
     await (ready ? this.#untilReady(sent, signal) : this.#briefly(sent));
@@ -107,54 +97,47 @@ class SocketNotifier implements Notifier {
   close(): void {
     this.#closing.abort();
     this.#closeSocket();
-    this.#nextSent.settle();
-    this.#readySent.settle();
+    this.#nextSent.resolve();
+    this.#readySent.resolve();
   }
 
-  async #untilReady(sent: Delivery, signal: AbortSignal | undefined): Promise<void> {
-    if (signal === undefined) return await sent.done;
-    const { promise: aborted, reject } = Promise.withResolvers<never>();
-    const onAbort = () => {
+  async #untilReady(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    const abandoned = Promise.withResolvers<never>();
+    using _ = onAbort(signal, () => {
       this.#readyWanted = false;
       this.#next = withoutReady(this.#next);
-      reject(signal.reason);
-    };
-    signal.addEventListener("abort", onAbort, { once: true });
-    try {
-      await Promise.race([sent.done, aborted]);
-    } finally {
-      signal.removeEventListener("abort", onAbort);
-    }
+      abandoned.reject(signal?.reason);
+    });
+    await Promise.race([sent, abandoned.promise]);
   }
 
-  async #briefly(sent: Delivery): Promise<void> {
+  async #briefly(sent: Promise<void>): Promise<void> {
     const waiting = new AbortController();
-    await Promise.race([sent.done, this.#clock.sleep(NOTIFY_SEND_TIMEOUT_MS, waiting.signal).catch(() => {})]);
+    await Promise.race([sent, pause(this.#clock, NOTIFY_SEND_TIMEOUT_MS, waiting.signal)]);
     waiting.abort();
   }
 
-  /** The one sender: two sends at once are refused by the runtime, and would change the order. */
+  /** The only sender: the runtime rejects concurrent sends, and they could be reordered. */
   async #pump(): Promise<void> {
     this.#pumping = true;
-    let failures = 0;
+    const backoff = new Backoff(this.#clock, { minMs: NOTIFY_RETRY_MIN_MS, maxMs: NOTIFY_RETRY_MAX_MS });
     while (Object.keys(this.#next).length > 0 && !this.#closing.signal.aborted) {
       const current = this.#next;
       const sent = this.#nextSent;
       this.#next = {};
-      this.#nextSent = delivery();
+      this.#nextSent = Promise.withResolvers<void>();
       const delivered = await this.#send(current);
-      sent.settle();
+      sent.resolve();
       if (current.ready !== true) continue;
       if (delivered) {
-        this.#readySent.settle();
-        this.#readySent = delivery();
-        failures = 0;
+        this.#readySent.resolve();
+        this.#readySent = Promise.withResolvers<void>();
+        backoff.reset();
         continue;
       }
-      // What was said since then is newer than what comes back.
+      // Requeue it, letting newer values win.
       this.#next = { ...(this.#readyWanted ? current : withoutReady(current)), ...this.#next };
-      const pauseMs = backoffMs(failures++, { minMs: NOTIFY_RETRY_MIN_MS, maxMs: NOTIFY_RETRY_MAX_MS });
-      await this.#clock.sleep(pauseMs, this.#closing.signal).catch(() => {});
+      await backoff.pause(this.#closing.signal);
     }
     this.#pumping = false;
   }
@@ -182,7 +165,7 @@ class SocketNotifier implements Notifier {
 }
 
 /**
- * Makes a notifier.
+ * Creates a notifier.
  *
  * @param options Address, process, clock
  * @throws {FleetError} `E_NOTIFY_ADDRESS` for an address that is neither a path nor an abstract name;
@@ -192,13 +175,13 @@ export function createNotifier(options: NotifierOptions = {}): Notifier {
   const { address = "", mainPid = Deno.pid, clock = systemClock } = options;
   if (address === "") return silentNotifier;
   const path = notifySocketPath(address);
-  // Opened once to fail now, with a clear error, and not in a loop that waits for the supervisor.
+  // Fail now with a clear error, rather than inside the retry loop.
   openDatagram().close();
   return new SocketNotifier(path, mainPid, clock);
 }
 
 /**
- * The notifier of this process. The variable is removed, so that no child speaks in this process's name.
+ * Creates this process's notifier and unsets `NOTIFY_SOCKET`, so that children cannot report on its behalf.
  *
  * @throws {FleetError} as {@link createNotifier} does
  */
@@ -225,17 +208,17 @@ export interface NotifyReceiver extends AsyncIterable<Notification> {
 class SocketReceiver implements NotifyReceiver {
   readonly address: string;
   readonly #path: string;
-  readonly #socket: UnixDatagram;
+  readonly #socket: Deno.DatagramConn;
   #closed = false;
 
-  constructor(address: string, path: string, socket: UnixDatagram) {
+  constructor(address: string, path: string, socket: Deno.DatagramConn) {
     this.address = address;
     this.#path = path;
     this.#socket = socket;
   }
 
   async *[Symbol.asyncIterator](): AsyncIterator<Notification> {
-    // One byte more than a message may have shows one that is longer.
+    // The extra byte detects an oversized message.
     const buffer = new Uint8Array(NOTIFY_MESSAGE_MAX_BYTES + 1);
     while (!this.#closed) {
       let bytes: Uint8Array;
@@ -269,8 +252,8 @@ function removeSocket(path: string): void {
 }
 
 /**
- * Listens for notifications. A socket that is at the path already is replaced: the caller holds the lock of the one
- * program that listens there.
+ * Listens for notifications, replacing any socket already at the path. The caller must hold a lock that excludes other
+ * listeners.
  *
  * @param address An absolute path, or `@name`
  * @param options Mode of the socket

@@ -2,12 +2,7 @@ import { assert, assertEquals, assertFalse, assertRejects, assertStrictEquals, a
 import { isFleetError } from "../../../contracts/errors.ts";
 import { NOTIFY_MESSAGE_MAX_BYTES, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
-import {
-  decodeNotification,
-  type Notification,
-  openDatagram,
-  type UnixDatagram,
-} from "../../../lib/systemd/notification.ts";
+import { decodeNotification, type Notification, openDatagram } from "../../../lib/systemd/notification.ts";
 import {
   createNotifier,
   listenNotifications,
@@ -38,7 +33,7 @@ async function take(receiver: NotifyReceiver, count: number): Promise<Notificati
   return messages;
 }
 
-async function read(socket: UnixDatagram): Promise<Notification | null> {
+async function read(socket: Deno.DatagramConn): Promise<Notification | null> {
   const [bytes] = await withDeadline(WAIT_MS, "receive", () => socket.receive());
   return decodeNotification(bytes);
 }
