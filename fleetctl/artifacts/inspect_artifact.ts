@@ -1,18 +1,17 @@
 /**
- * Looks at an artifact as a device would: with the device's own fetcher, and every byte of it.
+ * Checks an artifact by downloading all of it with the fetcher that devices use.
  *
  * @module
  */
-import { type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/defined.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
 import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   agentLayer,
   archesOfIndex,
-  manifestFor,
   OCI_ARCH_ANNOTATION,
   OCI_VERSION_ANNOTATION,
-  type OciDescriptor,
   type OciManifest,
 } from "../../contracts/oci_artifact.ts";
 import {
@@ -24,26 +23,25 @@ import {
 import { byteSize } from "../../fleet/display/format.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
 import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
-import { type RegistryDocument, RegistrySession } from "../../lib/oci/registry_session.ts";
+import { RegistrySession } from "../../lib/oci/registry_session.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import type { Report } from "../render/terminal.ts";
 import { artifactKind } from "./artifact_kind.ts";
 
-/** One agent as a device of its architecture would find it. */
+/** What a device of one architecture would find. */
 export interface InspectedAgent {
   readonly arch: Architecture;
   readonly form?: BinaryForm;
   readonly version?: string;
-  /** What a release should name: pinned by digest where it can be. */
+  /** The URL to put in a release, pinned by digest where possible. */
   readonly url: string;
   readonly sha256?: string;
   readonly sizeBytes?: number;
   readonly mediaType?: string;
-  /** Why a device would not take it; absent when it would. */
+  /** Why a device would reject it. */
   readonly problem?: string;
 }
 
-/** What stands at a URL or reference. */
 export interface Inspection {
   readonly kind: "index" | "manifest" | "file";
   /** Of the index or manifest. */
@@ -52,14 +50,12 @@ export interface Inspection {
   readonly agents: readonly InspectedAgent[];
 }
 
-/** How it is looked at. */
-export interface InspectOptions {
+interface InspectOptions {
   readonly fetching: FetchOptions;
   readonly report: Report;
   readonly signal: AbortSignal;
 }
 
-/** What came of a fetch. */
 interface Fetched {
   readonly sha256: string;
   readonly sizeBytes: number;
@@ -82,13 +78,10 @@ async function fetchWhole(
   return { sha256: digest.hex(), sizeBytes: digest.sizeBytes, head: head.subarray(0, digest.sizeBytes) };
 }
 
-/** Only what a rule refuses is an answer; what the way to it does is an error of the command. */
+/** A broken rule is a result of the inspection; a network, login or URL failure is an error of the command. */
 function problemOf(error: unknown): string {
-  if (!isFleetError(error)) throw error;
-  const isRefusal: FailureClass[] = ["policy"];
-  if (!isRefusal.includes(error.failureClass) || error.code === "E_FETCH_LOGIN" || error.code === "E_FETCH_URL") {
-    throw error;
-  }
+  if (!isFleetError(error) || error.failureClass !== "policy") throw error;
+  if (error.code === "E_FETCH_LOGIN" || error.code === "E_FETCH_URL") throw error;
   return error.message;
 }
 
@@ -104,11 +97,9 @@ function kindProblem(head: Uint8Array, arch: Architecture): { form?: BinaryForm;
 }
 
 /**
- * Looks at an artifact.
+ * Inspects an `https://` URL or an `oci://` reference.
  *
- * @param text `https://…` or `oci://…`
- * @param options Authorities, progress
- * @throws {FleetError} `E_USAGE` for another text; `E_FETCH_*` when it could not be looked at
+ * @throws {FleetError} `E_USAGE` for a malformed reference; `E_FETCH_*` when the artifact is unreachable
  */
 export async function inspectArtifact(text: string, options: InspectOptions): Promise<Inspection> {
   if (!text.startsWith("oci:")) return await inspectFile(text, options);
@@ -140,14 +131,13 @@ async function inspectReference(reference: OciReference, options: InspectOptions
   const subject = { shownUrl: ociReferenceText(reference), action: "inspect" };
   using run = openFetchRun(subject, options.fetching, options.signal);
   const session = new RegistrySession(run, reference);
-  const top = await withRetries(run, () => session.document(ociTargetName(reference)));
-  const { document, digest, mediaType } = top;
+  const { document, digest, mediaType } = await withRetries(run, () => session.document(ociTargetName(reference)));
   const pinned = ociReferenceText({ ...reference, target: { kind: "digest", digest } });
   const arches = document.kind === "index" ? archesOfIndex(document.entries) : archesOfManifest(document.manifest);
   const agents: InspectedAgent[] = [];
   for (const arch of arches) {
     try {
-      const manifest = await manifestOf(session, top, arch);
+      const manifest = await withRetries(run, () => session.manifest(document, arch));
       agents.push(await inspectAgent(manifest, arch, pinned, options));
     } catch (error) {
       agents.push({ arch, url: pinned, problem: problemOf(error) });
@@ -156,19 +146,10 @@ async function inspectReference(reference: OciReference, options: InspectOptions
   return { kind: document.kind, digest, mediaType, agents };
 }
 
-/** A manifest alone is for the architecture that it names; one that names none is tried for each. */
+/** A manifest without an architecture annotation is tried for every architecture. */
 function archesOfManifest({ annotations }: OciManifest): readonly Architecture[] {
   const named = ARCHITECTURES.filter((arch) => annotations?.[OCI_ARCH_ANNOTATION] === arch);
   return named.length > 0 ? named : ARCHITECTURES;
-}
-
-async function manifestOf(session: RegistrySession, top: RegistryDocument, arch: Architecture): Promise<OciManifest> {
-  const { document } = top;
-  if (document.kind === "manifest") return document.manifest;
-  const entry = manifestFor(document.entries, arch);
-  const found = (await session.document(entry.digest, entry)).document;
-  if (found.kind === "manifest") return found.manifest;
-  throw new FleetError("its index leads to another index", { code: "E_FETCH_MANIFEST", failureClass: "policy" });
 }
 
 async function inspectAgent(
@@ -177,16 +158,15 @@ async function inspectAgent(
   url: string,
   options: InspectOptions,
 ): Promise<InspectedAgent> {
-  const layer: OciDescriptor = agentLayer(manifest);
-  const version = manifest.annotations?.[OCI_VERSION_ANNOTATION];
-  const known = {
+  const layer = agentLayer(manifest);
+  const known = defined({
     arch,
     url,
     sha256: layer.digest.slice("sha256:".length),
     sizeBytes: layer.size,
     mediaType: layer.mediaType,
-    ...(version === undefined ? {} : { version }),
-  };
+    version: manifest.annotations?.[OCI_VERSION_ANNOTATION],
+  });
   try {
     const { sha256, head } = await fetchWhole(ociFetcher({ arch, ...options.fetching }), url, known.sha256, options);
     if (sha256 !== known.sha256) return { ...known, problem: `its bytes have the SHA-256 ${sha256}` };

@@ -1,72 +1,76 @@
 /**
- * Puts agents into a registry, and reads back what then stands there.
+ * Pushes agents to a registry (OCI Distribution Specification 1.1) and verifies the result.
+ *
+ * A file is uploaded in one request, because some registries reject chunks or keep only the first. Chunks are the
+ * fallback for a proxy that limits the request size. Blobs that the registry already has are skipped.
  *
  * @module
  */
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { FLEETCTL_REPEAT_MAX_MS, PUSH_TIMEOUT_MS } from "../../contracts/limits.ts";
+import {
+  FLEETCTL_REPEAT_MAX_MS,
+  OCI_MANIFEST_MAX_BYTES,
+  OCI_REDIRECTS_MAX,
+  PUSH_PIECE_BYTES,
+  PUSH_PIECE_MAX_BYTES,
+  PUSH_REQUEST_TIMEOUT_MS,
+  PUSH_STARTS_MAX,
+  PUSH_TIMEOUT_MS,
+} from "../../contracts/limits.ts";
 import { type OciReference, ociReferenceText, ociTargetName } from "../../contracts/oci_reference.ts";
-import { fetchError } from "../../lib/http/fetch_error.ts";
-import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
-import { RegistrySession } from "../../lib/oci/registry_session.ts";
-import type { Report } from "../render/terminal.ts";
 import { byteSize } from "../../fleet/display/format.ts";
-import { Uploader } from "./push_blob.ts";
-import type { PushPlan } from "./push_plan.ts";
+import { BusyError, fetchError, statusError } from "../../lib/http/fetch_error.ts";
+import {
+  type FetchOptions,
+  type FetchRun,
+  openFetchRun,
+  pauseBeforeRetry,
+  withRetries,
+} from "../../lib/http/fetch_run.ts";
+import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
+import { redirectTarget, RegistrySession } from "../../lib/oci/registry_session.ts";
+import type { Report } from "../render/terminal.ts";
+import type { PushDocument, PushPlan } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
 
-/**
- * How this program fetches: as a device does, with pauses for a person.
- *
- * @param access How the registry is reached
- */
+/** A device's fetch behaviour, with shorter retry delays because a person is waiting. */
 export function fetchOptions({ caFile }: Pick<RegistryAccess, "caFile">): FetchOptions {
-  const bounds = { resumeMaxMs: FLEETCTL_REPEAT_MAX_MS };
-  return { userAgent: "harmony-fleetctl", bounds, ...(caFile === undefined ? {} : { caFile }) };
+  return { userAgent: "harmony-fleetctl", bounds: { resumeMaxMs: FLEETCTL_REPEAT_MAX_MS }, caFile };
 }
 
-/** What a push has done. */
 export interface PushResult {
-  /** Digest of what the tag names. */
+  /** The digest that the tag points to. */
   readonly digest: string;
-  /** Digests of the files that were sent; the others were there. */
+  /** SHA-256 of each file that had to be uploaded. */
   readonly sent: ReadonlySet<string>;
-  /** Whether the tag named the same before. */
+  /** Whether the tag already pointed to it. */
   readonly unchanged: boolean;
 }
 
-/** How a push is done. */
-export interface PushOptions {
+interface PushOptions {
   readonly access: RegistryAccess;
-  /** Whether a tag that names another artifact is moved. */
+  /** Whether to move a tag that points to another artifact. */
   readonly force: boolean;
   readonly report: Report;
   readonly signal: AbortSignal;
 }
 
 /**
- * Pushes what a plan says. Blobs go before what names them, and the tag last, so that nobody ever sees half of it. What a
- * registry may refuse is tried with a few bytes before an agent is sent.
+ * Pushes blobs first, then manifests, and the tag last, so that nobody sees a partial artifact. Whatever the registry
+ * might reject is tried with a few bytes before an agent is uploaded.
  *
- * @param reference Where; has a tag
- * @param plan What
- * @param options Access, progress
- * @throws {FleetError} `E_FETCH_*`, and `E_CONFLICT` for a tag that names another artifact
+ * @throws {FleetError} `E_FETCH_*`; `E_TAG_TAKEN` when the tag points to another artifact
  */
 export async function pushArtifact(
   reference: OciReference,
   plan: PushPlan,
   { access, force, report, signal }: PushOptions,
 ): Promise<PushResult> {
-  const { login } = access;
   const subject = { shownUrl: ociReferenceText(reference), action: "push to" };
   const fetching = { ...fetchOptions(access), limitMs: PUSH_TIMEOUT_MS };
   using run = openFetchRun(subject, fetching, signal);
-  const session = new RegistrySession(run, reference, {
-    actions: "pull,push",
-    ...(login === undefined ? {} : { login }),
-  });
+  const session = new RegistrySession(run, reference, { actions: "pull,push", login: access.login });
   const uploader = new Uploader(run, session);
   const tag = ociTargetName(reference);
   const before = await withRetries(run, () => uploader.tagged(tag));
@@ -96,4 +100,183 @@ export async function pushArtifact(
     throw fetchError(run, "E_FETCH_MANIFEST", problem, "policy");
   }
   return { digest: stored.digest, sent, unchanged };
+}
+
+/** Receives the number of bytes uploaded so far. */
+type OnUploaded = (sizeBytes: number) => void;
+
+interface Upload {
+  readonly location: string;
+  readonly pieceBytes: number;
+}
+
+/** Registries differ in how they report success. */
+const ACCEPTED: readonly number[] = [200, 201, 202, 204];
+const TOO_LARGE = 413;
+const OCTETS = { "content-type": "application/octet-stream" };
+
+class Uploader {
+  readonly #run: FetchRun;
+  readonly #session: RegistrySession;
+
+  constructor(run: FetchRun, session: RegistrySession) {
+    this.#run = run;
+    this.#session = session;
+  }
+
+  async file(path: string, digest: string, sizeBytes: number, onUploaded: OnUploaded): Promise<void> {
+    const bytes = await Deno.readFile(path);
+    if (bytes.length !== sizeBytes) {
+      throw new FleetError(`Cannot push ${path}: it changed meanwhile`, { code: "E_USAGE" });
+    }
+    let inPieces = false;
+    for (let failures = 0;;) {
+      try {
+        onUploaded(0);
+        if (inPieces) return await this.#pieces(digest, bytes, onUploaded);
+        if (await this.#whole(digest, bytes)) return;
+        inPieces = true;
+      } catch (error) {
+        if (!(error instanceof BusyError) && ++failures >= PUSH_STARTS_MAX) throw error;
+        await pauseBeforeRetry(this.#run, error, failures);
+      }
+    }
+  }
+
+  /** Uploads a small blob unless the registry has it. */
+  async blob({ digest, bytes }: PushDocument): Promise<void> {
+    if (!await this.has(digest) && !await this.#whole(digest, bytes)) {
+      throw this.#refused("it has no room for any bytes");
+    }
+  }
+
+  /** Writes a manifest or index under a digest or tag. */
+  async manifest(document: PushDocument, name: string): Promise<void> {
+    const answer = await this.#putManifest(document, name);
+    if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
+  }
+
+  /** Checks that the registry accepts the agent media types, which it would otherwise reveal only after the upload. */
+  async sample(document: PushDocument): Promise<void> {
+    const answer = await this.#putManifest(document, document.digest);
+    if (ACCEPTED.includes(answer.status)) return;
+    if (answer.status !== 400 && answer.status !== 415 && answer.status !== 422) throw this.#unexpected(answer);
+    const advice = "push to another registry or serve the files over https";
+    throw this.#refused(`it refuses the media types of agents${codeOf(answer)}, as GitLab does; ${advice}`);
+  }
+
+  /** The document that a tag points to; null when there is no such tag. */
+  async tagged(tag: string): Promise<Uint8Array | null> {
+    const url = this.#session.url(`manifests/${tag}`);
+    const headers = {
+      accept: "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, */*",
+    };
+    const answer = await this.#expect([200, 404], { url, headers });
+    return answer.status === 404 ? null : answer.bytes;
+  }
+
+  /** Whether the registry has a blob. */
+  async has(digest: string): Promise<boolean> {
+    const url = this.#session.url(`blobs/${digest}`);
+    // A redirect to the registry's storage means yes.
+    const { status } = await this.#expect([200, 302, 307, 404], { method: "HEAD", url });
+    return status !== 404;
+  }
+
+  async #putManifest({ mediaType, bytes }: PushDocument, name: string): Promise<WholeResponse> {
+    const url = this.#session.url(`manifests/${name}`);
+    return await this.#send({ method: "PUT", url, headers: { "content-type": mediaType }, body: bytes });
+  }
+
+  async #begin(): Promise<Upload> {
+    const url = this.#session.url("blobs/uploads/");
+    const answer = await this.#expect([202, 404], { method: "POST", url, body: new Uint8Array(0) });
+    if (answer.status === 404) {
+      throw this.#refused(`it has no such repository and makes none by itself${codeOf(answer)}: make it there first`);
+    }
+    const wanted = Number(answer.headers.get("oci-chunk-min-length") ?? 0);
+    return { location: this.#location(url, answer), pieceBytes: Math.max(PUSH_PIECE_BYTES, wanted) };
+  }
+
+  /** Returns false when the request is too large. */
+  async #whole(digest: string, body: Uint8Array<ArrayBuffer>): Promise<boolean> {
+    const { location } = await this.#begin();
+    return (await this.#finish(location, digest, body, [TOO_LARGE])).status !== TOO_LARGE;
+  }
+
+  async #pieces(digest: string, bytes: Uint8Array<ArrayBuffer>, onUploaded: OnUploaded): Promise<void> {
+    let { location, pieceBytes } = await this.#begin();
+    if (pieceBytes > PUSH_PIECE_MAX_BYTES) {
+      throw this.#refused(`it takes no pieces below ${pieceBytes} bytes, the largest sent is ${PUSH_PIECE_MAX_BYTES}`);
+    }
+    for (let from = 0; from < bytes.length; from += pieceBytes) {
+      const body = bytes.subarray(from, from + pieceBytes);
+      const headers = { ...OCTETS, "content-range": `${from}-${from + body.length - 1}` };
+      location = this.#location(
+        location,
+        await this.#expect(ACCEPTED, { method: "PATCH", url: location, headers, body }),
+      );
+      onUploaded(from + body.length);
+    }
+    await this.#finish(location, digest, new Uint8Array(0));
+  }
+
+  async #finish(
+    location: string,
+    digest: string,
+    body: Uint8Array<ArrayBuffer>,
+    others: readonly number[] = [],
+  ): Promise<WholeResponse> {
+    // Appended as text: re-encoding the URL could break its signature.
+    const url = `${location}${location.includes("?") ? "&" : "?"}digest=${encodeURIComponent(digest)}`;
+    return await this.#expect([...ACCEPTED, ...others], { method: "PUT", url, headers: OCTETS, body });
+  }
+
+  /** Where the upload continues: on the registry or its storage, always over https. */
+  #location(from: string, { headers }: WholeResponse): string {
+    const target = redirectTarget(from, 307, headers.get("location"));
+    if (target.kind === "follow") return target.url;
+    throw this.#refused(`its upload leads ${target.kind === "refused" ? target.problem : "to nowhere"}`);
+  }
+
+  /** Sends a request, following redirects of uploads. */
+  async #send(request: ServerRequest): Promise<WholeResponse> {
+    const pieces = Math.max(1, Math.ceil((request.body?.length ?? 0) / PUSH_PIECE_BYTES));
+    const timed = { ...request, timeoutMs: pieces * PUSH_REQUEST_TIMEOUT_MS };
+    for (let redirects = 0;; redirects++) {
+      const answer = await this.#session.request(timed, OCI_MANIFEST_MAX_BYTES);
+      const isElsewhere = request.body !== undefined && (answer.status === 307 || answer.status === 308);
+      if (!isElsewhere || redirects >= OCI_REDIRECTS_MAX) return answer;
+      timed.url = this.#location(timed.url, answer);
+    }
+  }
+
+  async #expect(statuses: readonly number[], request: ServerRequest): Promise<WholeResponse> {
+    const answer = await this.#send(request);
+    if (statuses.includes(answer.status)) return answer;
+    throw this.#unexpected(answer);
+  }
+
+  #unexpected(answer: WholeResponse): FleetError {
+    const { status, headers } = answer;
+    if (status === 401 || status === 403) {
+      return fetchError(this.#run, "E_FETCH_LOGIN", `the registry refuses the login${codeOf(answer)}`, "policy");
+    }
+    if (status >= 500 || status === 429) return statusError(this.#run, status, headers);
+    return this.#refused(`it answered with status ${status}${codeOf(answer)}`);
+  }
+
+  #refused(problem: string): FleetError {
+    return fetchError(this.#run, "E_FETCH_STATUS", `the registry does not take it: ${problem}`, "policy");
+  }
+}
+
+/** The code in a registry's error response. Its free text is untrusted and not shown. */
+function codeOf({ bytes }: WholeResponse): string {
+  try {
+    const code: unknown = JSON.parse(new TextDecoder().decode(bytes)).errors[0].code;
+    return typeof code === "string" && /^[A-Z_]{1,40}$/.test(code) ? ` (${code})` : "";
+  } catch {
+    return "";
+  }
 }

@@ -1,12 +1,12 @@
 /**
- * What a push writes: blobs, manifests, and what the tag names. Pure, and the same for the same files.
+ * Reads the files of a push and builds its OCI documents. The same files always give the same digests.
  *
  * @module
  */
 import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
@@ -18,18 +18,18 @@ import {
   OCI_MANIFEST_TYPE,
   type OciDescriptor,
 } from "../../contracts/oci_artifact.ts";
-import type { ArtifactKind } from "./artifact_kind.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { digestFile } from "../../lib/sha256_stream.ts";
+import { type ArtifactKind, artifactKind } from "./artifact_kind.ts";
 
-/** A file that is pushed. */
 export interface PushFile {
   readonly path: string;
   readonly sizeBytes: number;
   readonly sha256: string;
-  /** Null for what no device could start. */
+  /** Null when no device could run it. */
   readonly kind: ArtifactKind | null;
 }
 
-/** A document, ready to be written. */
 export interface PushDocument {
   readonly mediaType: string;
   /** `sha256:…` */
@@ -37,23 +37,21 @@ export interface PushDocument {
   readonly bytes: Uint8Array<ArrayBuffer>;
 }
 
-/** One agent of a push. */
-export interface PushAgent {
+interface PushAgent {
   readonly arch: Architecture;
   readonly form: BinaryForm;
   readonly file: PushFile;
 }
 
-/** What a push writes, in its order. */
 export interface PushPlan {
   readonly agents: readonly PushAgent[];
-  /** The empty configuration. */
+  /** The empty configuration blob. */
   readonly empty: PushDocument;
-  /** A manifest with the types of an agent over the empty configuration: whoever refuses them refuses it. */
+  /** A tiny manifest with the agent media types, to test whether the registry accepts them. */
   readonly sample: PushDocument;
-  /** Written by digest, before what names them. */
+  /** Written by digest, before the index. */
   readonly manifests: readonly PushDocument[];
-  /** What the tag names. */
+  /** The document that the tag points to. */
   readonly top: PushDocument;
 }
 
@@ -88,11 +86,7 @@ function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] 
 }
 
 /**
- * Plans a push.
- *
- * @param files What is pushed
- * @param version Version of the agents
- * @param arches Architectures of a script; empty for all
+ * @param arches The architectures to publish a script for; empty for all
  * @throws {FleetError} `E_USAGE`
  */
 export function pushPlan(files: readonly PushFile[], version: string, arches: readonly Architecture[]): PushPlan {
@@ -116,14 +110,27 @@ export function pushPlan(files: readonly PushFile[], version: string, arches: re
     config,
     layers: [{ ...config, mediaType: AGENT_LAYER_TYPE }],
   });
-  const manifests = agents.map(({ arch, form, file }) =>
-    documentOf(OCI_MANIFEST_TYPE, agentManifest({ version, arch, form, ...file }, descriptorOf(empty)))
-  );
+  const built = agents.map(({ arch, form, file }) => ({
+    arch,
+    manifest: documentOf(OCI_MANIFEST_TYPE, agentManifest({ version, arch, form, ...file }, config)),
+  }));
+  const manifests = built.map(({ manifest }) => manifest);
   const [only] = manifests;
   if (only !== undefined && manifests.length === 1) return { agents, empty, sample, manifests: [], top: only };
-  const entries = agents.flatMap(({ arch }, index) => {
-    const manifest = manifests[index];
-    return manifest === undefined ? [] : [[arch, descriptorOf(manifest)] as const];
-  });
+  const entries = built.map(({ arch, manifest }) => [arch, descriptorOf(manifest)] as const);
   return { agents, empty, sample, manifests, top: documentOf(OCI_INDEX_TYPE, agentIndex(entries)) };
+}
+
+/** @throws {FleetError} `E_USAGE` when the file is unreadable or too large for an artifact */
+export async function readPushFile(path: string): Promise<PushFile> {
+  try {
+    const head = new Uint8Array(ARTIFACT_HEAD_BYTES);
+    using file = await Deno.open(path, { read: true });
+    const length = await file.read(head) ?? 0;
+    const digest = await digestFile(osFileSystem, path, { maxBytes: ARTIFACT_MAX_BYTES });
+    if (digest === null) throw new Deno.errors.NotFound("it is not there");
+    return { path, ...digest, kind: artifactKind(head.subarray(0, length)) };
+  } catch (error) {
+    throw new FleetError(`Cannot push ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+  }
 }

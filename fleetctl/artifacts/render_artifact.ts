@@ -1,5 +1,5 @@
 /**
- * Shows what was pushed or found, for people and for programs. Pure.
+ * Renders the result of a push or an inspection, ending with the `artifacts` to paste into a release.
  *
  * @module
  */
@@ -7,13 +7,13 @@ import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
 import { printable } from "../../lib/printable.ts";
 import { type Field, renderFields } from "../render/description.ts";
 import { byteSize } from "../../fleet/display/format.ts";
+import { yamlText } from "../render/output.ts";
 import { type Column, type Layout, renderTable } from "../render/table.ts";
 import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
 import type { PushResult } from "./push_artifact.ts";
-import { releaseEntry } from "./release_entry.ts";
 
-/** The agents that a device would take, as a release names them. */
+/** The agents that a device would accept, as entries of a release. */
 export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArtifact[] {
   return agents.flatMap(({ arch, form, url, sha256, sizeBytes, problem }) =>
     problem !== undefined || form === undefined || sha256 === undefined || sizeBytes === undefined
@@ -22,7 +22,7 @@ export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArti
   );
 }
 
-/** What is wrong with the whole; undefined when a device would take every agent. */
+/** Undefined when devices would accept every agent. */
 export function inspectionProblem({ kind, agents }: Inspection): string | undefined {
   if (agents.length === 0) return `the ${kind} has no agent for any architecture`;
   const refused = agents.filter(({ problem }) => problem !== undefined).map(({ arch }) => arch);
@@ -42,13 +42,6 @@ const COLUMNS: readonly Column<InspectedAgent>[] = [
   { title: "SHA256", cell: ({ sha256 = "-" }) => sha256 },
 ];
 
-/**
- * An inspection as text, ending with what a release should say.
- *
- * @param reference What was inspected
- * @param inspection What was found
- * @param layout Terminal
- */
 export function renderInspection(reference: string, inspection: Inspection, layout: Layout): string {
   const { kind, digest, mediaType, agents } = inspection;
   const fields: Field[] = [
@@ -70,25 +63,17 @@ export function renderInspection(reference: string, inspection: Inspection, layo
 
 function entryText(artifacts: readonly ReleaseArtifact[], { paint }: Layout): string {
   if (artifacts.length === 0) return "";
-  return `\n${paint("In the spec of an AgentRelease:", "strong")}\n\n${releaseEntry(artifacts)}`;
+  return `\n${paint("In the spec of an AgentRelease:", "strong")}\n\n${yamlText({ artifacts })}`;
 }
 
-/** What a push has put where. */
 export interface Pushed {
   readonly reference: string;
   readonly version: string;
   readonly plan: PushPlan;
   readonly result: PushResult;
-  /** As a release names them. */
   readonly artifacts: readonly ReleaseArtifact[];
 }
 
-/**
- * A push as text, ending with what a release should say.
- *
- * @param pushed What was pushed
- * @param layout Terminal
- */
 export function renderPushed({ reference, version, plan, result, artifacts }: Pushed, layout: Layout): string {
   const rows: readonly Column<PushPlan["agents"][number]>[] = [
     { title: "ARCH", cell: ({ arch }) => arch },

@@ -9,8 +9,7 @@ import { type OciReference, ociReferenceText, parseOciReference } from "../../co
 import { printableJson } from "../../lib/printable.ts";
 import type { PushInvocation } from "../artifacts/artifact_invocation.ts";
 import { pushArtifact } from "../artifacts/push_artifact.ts";
-import { pushPlan } from "../artifacts/push_plan.ts";
-import { readPushFile } from "../artifacts/read_push_file.ts";
+import { pushPlan, readPushFile } from "../artifacts/push_plan.ts";
 import { registryAccess } from "../artifacts/registry_access.ts";
 import { type Pushed, renderPushed } from "../artifacts/render_artifact.ts";
 import type { Environment } from "../connection/connection_settings.ts";

@@ -1,8 +1,9 @@
 /**
- * Reads a whole file for `fleetctl apply`: every document is right, or every problem is told and nothing is applied.
+ * Reads a file for `fleetctl apply`, and reports every problem with its location.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import {
   FLEETCTL_PROBLEMS_MAX,
@@ -11,14 +12,12 @@ import {
   RESOURCE_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { replaceAt, withClearMeanings } from "./clear_meanings.ts";
 import { type DecodedManifest, decodeManifest } from "./decode_manifest.ts";
 import type { ManifestInput, ManifestProblem } from "./manifest_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
 
-/** Where a document stands. */
-export interface DocumentPlace {
-  /** Name of the file as it was given; `-` is the standard input. */
+interface DocumentPlace {
+  /** As given; `-` is standard input. */
   readonly file: string;
   /** Counts from 1 within the file. */
   readonly document: number;
@@ -26,37 +25,28 @@ export interface DocumentPlace {
   readonly line: number;
 }
 
-/** A document that may be applied. */
 export interface PlacedInput {
   readonly place: DocumentPlace;
   readonly input: ManifestInput;
 }
 
-/** A problem with the place where it stands; a problem of the file as a whole has none. */
+/** A problem with its location. A problem with the whole file has no document or line. */
 export interface PlacedProblem extends ManifestProblem {
   readonly file: string;
   readonly document?: number;
   readonly line?: number;
-  /** `Kind/name` of the document, as far as it can be read. */
+  /** `Kind/name` of the document, if readable. */
   readonly subject?: string;
 }
 
-/** What a file holds. */
-export interface ManifestFile {
+interface ManifestFile {
   readonly inputs: readonly PlacedInput[];
   readonly problems: readonly PlacedProblem[];
 }
 
-/** The bounds of a file that is applied. */
-export const MANIFEST_BOUNDS: YamlBounds = { maxBytes: MANIFEST_MAX_BYTES, maxDocuments: MANIFEST_DOCUMENTS_MAX };
+const MANIFEST_BOUNDS: YamlBounds = { maxBytes: MANIFEST_MAX_BYTES, maxDocuments: MANIFEST_DOCUMENTS_MAX };
 
-/**
- * Reads a file.
- *
- * @param file Its name, for messages
- * @param bytes Its content, at least up to one byte over the bound
- * @param bounds Bounds. Default {@link MANIFEST_BOUNDS}
- */
+/** `bytes` may be truncated to one byte over the size limit. `file` is used only in messages. */
 export function readManifest(file: string, bytes: Uint8Array, bounds: YamlBounds = MANIFEST_BOUNDS): ManifestFile {
   const inputs: PlacedInput[] = [];
   const problems: PlacedProblem[] = [];
@@ -72,11 +62,7 @@ export function readManifest(file: string, bytes: Uint8Array, bounds: YamlBounds
   return { inputs, problems };
 }
 
-/**
- * Names the documents that ask for a resource for which an earlier one asks already.
- *
- * @param inputs Documents of all files, in order
- */
+/** Reports resources that are defined more than once, across all files. */
 export function repeatedInputs(inputs: readonly PlacedInput[]): PlacedProblem[] {
   const first = new Map<string, DocumentPlace>();
   return inputs.flatMap(({ place, input }) => {
@@ -103,17 +89,11 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
       inputs.push({ place: { file, document: number, line: document.lineOf(base) }, input: decoded.input });
       continue;
     }
-    const subject = subjectOf(item);
+    const place = defined({ file, document: number, subject: subjectOf(item) });
     for (const wrong of decoded.problems) {
-      const place = { file, document: number, ...(subject === undefined ? {} : { subject }) };
-      // Thousands of mistakes have one cause, and finding a line costs a walk through the document.
-      const located = problems.length + found.length < FLEETCTL_PROBLEMS_MAX;
-      found.push(
-        located ? { ...withQuotesHint(wrong, item, base, document), ...place, line: document.lineOf(wrong.path) } : {
-          ...wrong,
-          ...place,
-        },
-      );
+      // Locating a problem walks the document, so only those that will be shown are located.
+      if (problems.length + found.length >= FLEETCTL_PROBLEMS_MAX) found.push({ ...wrong, ...place });
+      else found.push({ ...withQuotesHint(wrong, item, base, document), ...place, line: document.lineOf(wrong.path) });
     }
   }
   const invisible = found.length === 0 ? undefined : document.invisible();
@@ -125,7 +105,7 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
   problems.push(...found);
 }
 
-/** Decodes what stands there, or what it means where that is clear. */
+/** Decodes a document, correcting invalid values whose meaning is unambiguous. */
 function decodeAsMeant(item: unknown, base: string): DecodedManifest {
   const decoded = decodeManifest(item, base);
   if (decoded.ok) return decoded;
@@ -133,7 +113,7 @@ function decodeAsMeant(item: unknown, base: string): DecodedManifest {
   return meant === null ? decoded : decodeManifest(meant, base);
 }
 
-/** A list, as `get --output json` and kubectl print it, stands for its items. */
+/** Expands a list, as printed by `get --output json` and kubectl. */
 function itemsOf(value: unknown): { item: unknown; base: string }[] {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) {
     const { kind, items } = value as Record<string, unknown>;
@@ -160,7 +140,7 @@ function subjectOf(value: unknown): string | undefined {
   return typeof kind === "string" && typeof name === "string" ? `${kind}/${name}`.slice(0, 128) : undefined;
 }
 
-/** `version: 1.10` is the number 1.1; nobody who wrote it can see why it is refused. The hint comes where quotes help. */
+/** YAML reads `1.10` as the number 1.1. Suggests quotes, but only if they would make the value valid. */
 function withQuotesHint(
   problem: ManifestProblem,
   item: unknown,
@@ -175,4 +155,76 @@ function withQuotesHint(
   const decoded = decodeManifest(quoted, base);
   if (!decoded.ok && decoded.problems.some(({ path }) => path === problem.path)) return problem;
   return { ...problem, hint: `YAML reads ${source} as a value of that type; put it in quotes: "${source}"` };
+}
+
+/**
+ * A copy of the document with surrounding whitespace trimmed, quoted numbers unquoted and SHA-256 digests normalised,
+ * only in the fields that have problems: a valid value is never changed.
+ *
+ * @param base Dotted path of the document
+ * @returns null when there is nothing to correct
+ */
+function withClearMeanings(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
+  let copy: unknown = null;
+  for (const { path, message } of problems) {
+    const found = memberAt(value, base, path);
+    const text = found?.holder[found.key];
+    if (typeof text !== "string") continue;
+    const meant = message.includes("must be an integer") ? numberOf(text) : meaningOf(text);
+    if (meant === text) continue;
+    copy ??= structuredClone(value);
+    replaceAt(copy, base, path, meant);
+  }
+  return copy;
+}
+
+const SHA256_REGEXP = /^(?:sha-?256:)?([0-9a-f]{64})$/i;
+
+function numberOf(text: string): string | number {
+  return /^\s*\d{1,15}\s*$/.test(text) ? Number(text) : text;
+}
+
+function meaningOf(text: string): string {
+  const trimmed = text.replace(/^[ \t\r\n]+|[ \t\r\n]+$/g, "");
+  return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;
+}
+
+/** Sets the value at a dotted path, if the path exists. */
+function replaceAt(value: unknown, base: string, path: string, replacement: unknown): void {
+  const found = memberAt(value, base, path);
+  if (found !== undefined) found.holder[found.key] = replacement;
+}
+
+interface Member {
+  readonly holder: Record<string, unknown>;
+  readonly key: string;
+}
+
+/** Keys may contain dots, so the longest matching key wins. */
+function memberAt(value: unknown, base: string, path: string): Member | undefined {
+  if (!path.startsWith(base)) return undefined;
+  let rest = path.slice(base.length).replace(/^\./, "");
+  let found: Member | undefined;
+  let node = value;
+  while (rest !== "") {
+    if (typeof node !== "object" || node === null) return undefined;
+    const holder = node as Record<string, unknown>;
+    const index = /^\[(\d+)\]/.exec(rest);
+    const key = index?.[1] ?? longestKey(holder, rest);
+    if (key === undefined || !Object.hasOwn(holder, key)) return undefined;
+    found = { holder, key };
+    node = holder[key];
+    rest = rest.slice(index?.[0].length ?? key.length).replace(/^\./, "");
+  }
+  return found;
+}
+
+function longestKey(holder: Record<string, unknown>, path: string): string | undefined {
+  if (Object.hasOwn(holder, path)) return path;
+  for (let end = path.length - 1; end > 0; end--) {
+    if ((path[end] === "." || path[end] === "[") && Object.hasOwn(holder, path.slice(0, end))) {
+      return path.slice(0, end);
+    }
+  }
+  return undefined;
 }

@@ -1,8 +1,8 @@
 /**
- * Reads the documents of a YAML or JSON file within bounds, and remembers on which line each member stands.
+ * Parses the documents of a YAML or JSON file within limits, keeping the line of every field.
  *
- * JSON is read as the YAML that it is, so that both get the same errors. YAML is read as 1.2: `yes` and `on` are texts.
- * Tags and duplicate keys are refused; anchors and merge keys (`<<: *anchor`) are taken, recursive ones are not.
+ * JSON is parsed as YAML, so both get the same errors. The version is YAML 1.2, where `yes` and `on` are strings. Tags,
+ * duplicate keys and recursive anchors are rejected; other anchors and merge keys (`<<: *anchor`) work.
  *
  * @module
  */
@@ -10,38 +10,33 @@ import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, pa
 import { decodeError } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
-import { type InvisibleCharacter, invisibleCharacter } from "./invisible_characters.ts";
 
-/** One document of a file, empty ones left out. */
 export interface YamlDocument {
-  /** Counts from 1, empty documents included, as a person counts the separators. */
+  /** Position in the file, from 1, counting empty documents. */
   readonly number: number;
   /** First line of the content, from 1. */
   readonly line: number;
   /** The parsed value; meaningless when there is a problem. */
   readonly value: unknown;
-  /** Why the document could not be read, if it could not. */
+  /** Why the document could not be parsed. */
   readonly problem?: { readonly line: number; readonly message: string };
-  /** The line where the member of a dotted path stands, or the nearest member above it. */
+  /** The line of a dotted path, or of its nearest existing ancestor. */
   readonly lineOf: (path: string) => number;
-  /** An invisible character where YAML expects a blank; looked for only when something is wrong. */
+  /** Searches for an invisible character that could explain a problem. */
   readonly invisible: () => InvisibleCharacter | undefined;
-  /** How a scalar is written in the file, when it stands there without quotes. */
+  /** The source text of an unquoted scalar. */
   readonly plainSourceOf: (path: string) => string | undefined;
 }
 
-/** Bounds of {@link readYamlDocuments}. */
 export interface YamlBounds {
   readonly maxBytes: number;
   readonly maxDocuments: number;
 }
 
 /**
- * Reads all documents of a file.
+ * Parses a file, skipping empty documents.
  *
- * @param bytes UTF-8
- * @param bounds Most bytes and documents
- * @throws {FleetError} `E_DECODE` when the file as a whole cannot be read
+ * @throws {FleetError} `E_DECODE` when the whole file is unreadable
  */
 export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDocument[] {
   if (bytes.byteLength > bounds.maxBytes) throw decodeError("file", `has more than ${bounds.maxBytes} bytes`);
@@ -51,12 +46,12 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
   } catch {
     throw decodeError("file", "is not UTF-8");
   }
-  // A mark may stand at the start of every document, and a carriage return alone ends a line (YAML 1.2, 5.2 and 5.4).
+  // Any document may start with a byte-order mark, and a lone carriage return ends a line (YAML 1.2, 5.2 and 5.4).
   source = source.replace(/^\ufeff/gm, "").replace(/\r(?!\n)/g, "\n");
   const lines = new LineCounter();
   let documents: Document[];
   try {
-    // Keys are checked for duplicates below: the library compares each key with all others.
+    // Duplicate keys are checked below, because the library's check is quadratic.
     documents = [...parseAllDocuments(source, {
       lineCounter: lines,
       uniqueKeys: false,
@@ -67,7 +62,7 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
       logLevel: "error",
     })];
   } catch (error) {
-    // The library recurses once per level; only a text made for it gets here.
+    // The library recurses once per level, so extreme nesting overflows the stack.
     if (error instanceof RangeError) throw decodeError("file", `is nested deeper than ${JSON_DEPTH_MAX} levels`);
     throw error;
   }
@@ -159,7 +154,7 @@ function offsetOf(node: unknown): number | undefined {
   return isNode(node) ? node.range?.[0] : undefined;
 }
 
-/** Walks a dotted path as far as it goes. Keys may hold dots themselves, so the longest one that fits is taken. */
+/** Follows a dotted path as far as it exists. Keys may contain dots, so the longest matching key wins. */
 function locate(document: Document, path: string): { offset: number | undefined; plainSource: string | undefined } {
   let node: unknown = document.contents;
   let offset = offsetOf(node);
@@ -201,4 +196,47 @@ function listStep(items: readonly unknown[], path: string): Step | undefined {
   if (found === null) return undefined;
   const value = items[Number(found[1])];
   return value === undefined ? undefined : { offset: offsetOf(value), value, rest: path.slice(found[0].length) };
+}
+
+const INVISIBLE_NAMES: Readonly<Record<string, string>> = {
+  "\u00a0": "no-break space",
+  "\u00ad": "soft hyphen",
+  "\u200b": "zero-width space",
+  "\u200c": "zero-width non-joiner",
+  "\u200d": "zero-width joiner",
+  "\u200e": "left-to-right mark",
+  "\u200f": "right-to-left mark",
+  "\u202f": "narrow no-break space",
+  "\u2060": "word joiner",
+  "\u3000": "ideographic space",
+  "\ufeff": "byte-order mark",
+};
+const INVISIBLE = `[${Object.keys(INVISIBLE_NAMES).join("")}\u2000-\u200a]`;
+/** At either end of a line, after a colon, comma or hyphen, and before a colon. */
+const MISPLACED_REGEXP = new RegExp(
+  `^[ \\t]*(${INVISIBLE})|[:,-][ \\t]*(${INVISIBLE})|(${INVISIBLE})[ \\t]*(?::|\\r?$)`,
+);
+
+interface InvisibleCharacter {
+  readonly line: number;
+  /** For example `no-break space (U+00A0)`. */
+  readonly name: string;
+}
+
+/**
+ * Finds an invisible character in lines `from` to `to` (1-based, inclusive). Text pasted from web pages and chats
+ * contains them, YAML treats them as content, and nobody can see why the line is rejected.
+ */
+function invisibleCharacter(
+  lines: readonly string[],
+  from: number,
+  to: number,
+): InvisibleCharacter | undefined {
+  for (let line = from; line <= Math.min(to, lines.length); line++) {
+    const found = MISPLACED_REGEXP.exec(lines[line - 1] ?? "")?.slice(1).find((character) => character !== undefined);
+    if (found === undefined) continue;
+    const code = found.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0");
+    return { line, name: `${INVISIBLE_NAMES[found] ?? "blank of another width"} (U+${code})` };
+  }
+  return undefined;
 }
