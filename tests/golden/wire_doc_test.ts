@@ -169,7 +169,7 @@ Deno.test("docs/wire/ explains every code, phase and step, in the program's orde
   assertEquals(firstColumn("<!-- table: system phases -->"), [...SYSTEM_UPGRADE_PHASES]);
   assertEquals(firstColumn("<!-- table: system reasons -->"), [...SYSTEM_UPGRADE_REASONS]);
   assertEquals(firstColumn("<!-- table: run reasons -->"), [...TASK_RUN_REASONS]);
-  const steps = /Steps, in order: ([\s\S]*?)\. The same word/.exec(page)?.[1];
+  const steps = /Steps, in order: ([\s\S]*?)\. The step also/.exec(page)?.[1];
   assertEquals(codesIn(steps), [...READINESS_STEPS]);
   assertEquals(firstColumn("<!-- table: deployment phases -->"), [...DEPLOYMENT_PHASES]);
   assertEquals(firstColumn("<!-- table: container states -->"), [...CONTAINER_STATES]);
