@@ -1,7 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../contracts/buckets.ts";
 import { CANARY_LABEL } from "../contracts/task_run.ts";
-import { canUpgradeSystem } from "../fleet/tasks/targets.ts";
+import { systemUpgrade } from "../fleet/tasks/system_upgrade.ts";
+import { isCapable } from "../fleet/tasks/targets.ts";
 import { taskFleet } from "./task_fleet.ts";
 
 Deno.test("taskFleet() has as many canaries and incapable devices as asked for, and none that is both", () => {
@@ -10,7 +11,7 @@ Deno.test("taskFleet() has as many canaries and incapable devices as asked for, 
     const devices = [...fleet.deviceIds].map((id) => fleet.device(id));
     const canaries = devices.filter((device) => device?.device?.metadata.labels?.[CANARY_LABEL] !== undefined);
     const incapable = devices.filter((device) =>
-      !canUpgradeSystem(device?.documents[BUCKETS.deviceInfo]?.value?.updater?.capabilities ?? [])
+      !isCapable(systemUpgrade, device?.documents[BUCKETS.deviceInfo]?.value?.updater?.capabilities ?? [])
     );
     return [canaries.length, incapable.length, canaries.filter((device) => incapable.includes(device)).length];
   };

@@ -14,8 +14,7 @@ import type { FleetCache } from "../operator/devices/fleet_cache.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { loadPlan } from "../fleet/tasks/plan.ts";
-import { planRun } from "../operator/tasks/run_planner.ts";
-import { StoredTaskWrites } from "../operator/tasks/task_writes.ts";
+import { planRun } from "../operator/tasks/planner.ts";
 import { taskRun } from "../tests/fakes/task_samples.ts";
 import { startNatsServer } from "../tests/nats/nats_server.ts";
 import { forgetPeak, readMemory } from "./process_memory.ts";
@@ -35,7 +34,6 @@ await bus.ensureBuckets(BUCKET_SPECS, size, 1);
 const binder = new BucketBinder(bus);
 const bucket = (name: BucketName) => binder.bucket(name);
 const store = new EmbeddedStore(await bucket(BUCKETS.resources));
-const writes = new StoredTaskWrites(store, bucket);
 
 async function plan(fleet: FleetCache): Promise<string> {
   const run = taskRun({ uid: crypto.randomUUID(), createdAtMs: Date.now() });
@@ -44,7 +42,6 @@ async function plan(fleet: FleetCache): Promise<string> {
     store,
     groups: deviceSpecGroups,
     time: { nowMs: () => Date.now() },
-    writes,
     bucket,
     log: silentLogger,
   };

@@ -22,10 +22,8 @@ import { silentLogger } from "../lib/log.ts";
 import { deviceSpecGroups } from "../operator/devices/group_source.ts";
 import type { FleetCache } from "../operator/devices/fleet_cache.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
-import { runWatchLoop } from "../operator/runtime/watch_loop.ts";
 import { WorkQueue } from "../operator/runtime/work_queue.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
-import { StoredTaskWrites } from "../operator/tasks/task_writes.ts";
 import { Tasks } from "../operator/tasks/tasks.ts";
 import { runSpec } from "../tests/fakes/task_samples.ts";
 import { startNatsServer } from "../tests/nats/nats_server.ts";
@@ -52,7 +50,6 @@ async function release(fleet: FleetCache, name: string): Promise<number> {
     fleet,
     store,
     bucket,
-    writes: new StoredTaskWrites(store, bucket),
     groups: deviceSpecGroups,
     time: { nowMs: () => Date.now() },
     statusWriteIntervalMs: STATUS_WRITE_INTERVAL_MS,
@@ -71,9 +68,7 @@ async function release(fleet: FleetCache, name: string): Promise<number> {
         sliceMs: RECONCILE_SLICE_MS,
       }),
   });
-  const watching = tasks.watches((source) =>
-    runWatchLoop({ ...source, retry: RETRY, log: silentLogger }, ending.signal)
-  );
+  const watching = tasks.informers.map((informer) => informer.run(ending.signal));
   const running = tasks.run(ending.signal);
   const created = await store.create("TaskRun", { name, labels: {}, spec: runSpec() });
   if (!created.ok) throw new Error(`Cannot make run ${name}`);

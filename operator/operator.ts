@@ -33,8 +33,7 @@ import { WriteThrottle } from "./runtime/status_write.ts";
 import { runWatchLoop } from "./runtime/watch_loop.ts";
 import type { WatchSource } from "./runtime/watch_source.ts";
 import { WorkQueue } from "./runtime/work_queue.ts";
-import type { TaskWrites } from "./tasks/task_writes.ts";
-import { TASK_SOURCES, Tasks } from "./tasks/tasks.ts";
+import { Tasks } from "./tasks/tasks.ts";
 
 /** What an operator works with. */
 export interface OperatorOptions {
@@ -45,7 +44,6 @@ export interface OperatorOptions {
   readonly store: ResourceStore;
   readonly writes: FleetWrites;
   readonly deploymentWrites: DeploymentWrites;
-  readonly taskWrites: TaskWrites;
   readonly groups: GroupSource;
   readonly bounds: LivenessBounds;
   /** Pause between two status writes of one resource, in ms. */
@@ -65,7 +63,6 @@ const SOURCES: readonly string[] = [
   "Device",
   ...DEVICE_BUCKETS,
   ...DEPLOYMENT_SOURCES,
-  ...TASK_SOURCES,
 ];
 
 const RETRY = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS };
@@ -133,7 +130,6 @@ export class Operator {
       fleet: this.#view,
       store,
       bucket: (name) => this.#binder.bucket(name),
-      writes: options.taskWrites,
       groups,
       time: this.#time,
       statusWriteIntervalMs,
@@ -198,6 +194,7 @@ export class Operator {
       const watching = [keeper.run(signal), groups.run(signal), ...this.#watches(signal)];
       // A decision on half of what is known would be a wrong one.
       await Promise.race([Promise.all([...this.#read.values()].map(({ promise }) => promise)), aborted(signal)]);
+      await Promise.all(this.#tasks.informers.map(({ synced }) => synced));
       if (!signal.aborted) log.info("the fleet is read", this.figures);
       await Promise.all([
         this.#devices.run(signal),
@@ -256,7 +253,11 @@ export class Operator {
       }, signal),
       ...documents,
       ...this.#deployments.watches((source) => this.#watch(source, signal)),
-      ...this.#tasks.watches((source) => this.#watch(source, signal)),
+      ...this.#tasks.informers.map(async (informer, index, all) => {
+        const before = all[index - 1]?.synced ?? Promise.all([...this.#read.values()].map(({ promise }) => promise));
+        await Promise.race([before, aborted(signal)]);
+        await informer.run(signal);
+      }),
     ];
   }
 

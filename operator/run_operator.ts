@@ -23,7 +23,6 @@ import { BucketGroupSource, deviceSpecGroups } from "./devices/group_source.ts";
 import { Operator } from "./operator.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
 import { Observer } from "./runtime/observer.ts";
-import { ObservedTaskWrites, StoredTaskWrites, type TaskWrites } from "./tasks/task_writes.ts";
 
 /** What the program works with. */
 export interface RunOptions {
@@ -78,15 +77,11 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
   const deploymentWrites: DeploymentWrites = observer === null
     ? new StoredDeploymentWrites(store, (name) => binder.bucket(name))
     : new ObservedDeploymentWrites(observer);
-  const taskWrites: TaskWrites = observer === null
-    ? new StoredTaskWrites(store, (name) => binder.bucket(name))
-    : new ObservedTaskWrites(observer);
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe)),
     buckets,
     writes,
     deploymentWrites,
-    taskWrites,
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,

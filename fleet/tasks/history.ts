@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import {
   TASK_PLAN_SCHEMA,
   type TaskHistoryRecord,
@@ -22,7 +23,7 @@ const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
 export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryRecord | null {
   if (status?.completedAt === undefined || status.reason === undefined || status.expiresAt === undefined) return null;
   const { canaries, completedAt, expiresAt, failed, incapable, lastError, phase, reason, released } = status;
-  return {
+  return defined({
     schema: TASK_PLAN_SCHEMA,
     runId: metadata.uid,
     name: metadata.name,
@@ -37,11 +38,11 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
     incapable,
     ...NOTHING_LATE,
     createdAt: metadata.creationTimestamp,
-    ...(status.startedAt === undefined ? {} : { startedAt: status.startedAt }),
+    startedAt: status.startedAt,
     expiresAt,
     completedAt,
-    ...(lastError === undefined ? {} : { lastError }),
-  };
+    lastError,
+  });
 }
 
 /**
@@ -52,7 +53,7 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
  */
 export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistoryRecord {
   const { metadata, spec, status } = run;
-  return {
+  return defined({
     schema: TASK_PLAN_SCHEMA,
     runId: metadata.uid,
     name: metadata.name,
@@ -69,8 +70,8 @@ export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistory
     createdAt: metadata.creationTimestamp,
     expiresAt: new Date(runDeadlineMs(run)).toISOString(),
     completedAt: new Date(deletedAtMs).toISOString(),
-    ...(status?.lastError === undefined ? {} : { lastError: status.lastError }),
-  };
+    lastError: status?.lastError,
+  });
 }
 
 /** Where the devices of a deleted run stood. */
@@ -79,7 +80,7 @@ export interface DeletedRunFacts {
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
   /** The latest error; absent for none. */
-  readonly lastError?: string;
+  readonly lastError?: string | undefined;
 }
 
 /**
@@ -90,7 +91,7 @@ export interface DeletedRunFacts {
  */
 export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
   const { canaries, deletedAtMs, lastError, others } = facts;
-  return {
+  return defined({
     schema: TASK_PLAN_SCHEMA,
     runId: manifest.runId,
     name: manifest.name,
@@ -108,8 +109,8 @@ export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRu
     startedAt: manifest.createdAt,
     expiresAt: manifest.expiresAt,
     completedAt: new Date(deletedAtMs).toISOString(),
-    ...(lastError === undefined ? {} : { lastError }),
-  };
+    lastError,
+  });
 }
 
 /**

@@ -4,12 +4,11 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes, leftOutKey, planChunkKey, runKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { leftOutKey, planChunkKey, runKey } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { PLAN_CHUNKS_AT_ONCE, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
-import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
 import {
   TASK_PLAN_SCHEMA,
   type TaskLeftOut,
@@ -21,6 +20,7 @@ import {
   type TaskRun,
 } from "../../contracts/task_run.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
+import { workloadOf } from "./registry.ts";
 import type { LeftOutDevice, RunTargets } from "./targets.ts";
 
 /** A frozen plan. */
@@ -90,7 +90,7 @@ export function planDocuments(input: PlanInput): PlanDocuments {
       spec,
       runCreatedAt: metadata.creationTimestamp,
       nonce,
-      operation: APT_FULL_UPGRADE_V1,
+      operation: workloadOf(spec).capability,
       targets: all,
       canaries: canaries.length,
       incapable,
@@ -123,22 +123,16 @@ export class PlanReader {
    * Takes the next chunk.
    *
    * @param bytes What stands under its key; null for nothing
-   * @param share Makes equal ids one text in memory. Default keeps them as they came
+   * @param intern Makes equal ids one text in memory. Default keeps them as they came
    * @throws {FleetError} `E_TASK_PLAN_LOST` when it is not the chunk that the manifest names
    */
-  add(bytes: Uint8Array | null, share: (id: string) => string = (id) => id): void {
+  add(bytes: Uint8Array | null, intern: (id: string) => string = (id) => id): void {
     const index = this.#read;
     if (bytes === null) throw planLost(`chunk ${index} is gone`);
     if (sha256Hex(bytes) !== this.#manifest.chunks[index]) throw planLost(`chunk ${index} has another digest`);
-    let chunk: TaskPlanChunk;
-    try {
-      chunk = decodeBytes(taskPlanChunk, bytes, TASK_PLAN_MAX_BYTES);
-    } catch (error) {
-      if (isFleetError(error, "E_DECODE")) throw planLost(`chunk ${index}: ${error.message}`);
-      throw error;
-    }
-    for (const id of chunk.canaries) this.#canaries.push(share(id));
-    for (const id of chunk.others) this.#others.push(share(id));
+    const chunk = decodePart(taskPlanChunk, bytes, `chunk ${index}`);
+    for (const id of chunk.canaries) this.#canaries.push(intern(id));
+    for (const id of chunk.others) this.#others.push(intern(id));
     this.#read++;
   }
 
@@ -154,11 +148,6 @@ export class PlanReader {
     }
     return { manifest: this.#manifest, canaries: this.#canaries, others: this.#others };
   }
-}
-
-/** The error of a plan that cannot be read back whole. */
-export function planLost(why: string): FleetError {
-  return new FleetError(`Cannot read the frozen plan: ${why}`, { code: "E_TASK_PLAN_LOST", failureClass: "internal" });
 }
 
 /** Whose devices were left out. */
@@ -223,14 +212,9 @@ export function leftOutDevices({ canaries, others, reason }: TaskLeftOut): LeftO
 export async function loadManifest(plans: KvBucket, runId: string): Promise<TaskPlanManifest | null> {
   const entry = await plans.get(runKey(runId));
   if (entry === null) return null;
-  try {
-    const manifest = decodeBytes(taskPlanManifest, entry.value, documentMaxBytes(BUCKETS.taskPlan));
-    if (manifest.runId === runId) return manifest;
-    throw planLost("the manifest is of another run");
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    throw planLost(`the manifest: ${error.message}`);
-  }
+  const manifest = decodePart(taskPlanManifest, entry.value, "the manifest");
+  if (manifest.runId !== runId) throw planLost("the manifest belongs to another run");
+  return manifest;
 }
 
 /**
@@ -238,13 +222,13 @@ export async function loadManifest(plans: KvBucket, runId: string): Promise<Task
  *
  * @param plans The bucket `task-plan`
  * @param runId UID of the run
- * @param share Makes equal ids one text in memory
+ * @param intern Makes equal ids one text in memory
  * @throws {FleetError} `E_TASK_PLAN_LOST` when it cannot be read back whole; as the bucket does
  */
 export async function loadPlan(
   plans: KvBucket,
   runId: string,
-  share?: (deviceId: string) => string,
+  intern?: (deviceId: string) => string,
 ): Promise<TaskPlan | null> {
   const manifest = await loadManifest(plans, runId);
   if (manifest === null) return null;
@@ -252,7 +236,7 @@ export async function loadPlan(
   const { keys } = reader;
   for (let from = 0; from < keys.length; from += PLAN_CHUNKS_AT_ONCE) {
     const entries = await Promise.all(keys.slice(from, from + PLAN_CHUNKS_AT_ONCE).map((key) => plans.get(key)));
-    for (const entry of entries) reader.add(entry?.value ?? null, share);
+    for (const entry of entries) reader.add(entry?.value ?? null, intern);
   }
   return reader.plan();
 }
@@ -283,11 +267,17 @@ export async function loadLeftOut(
 
 async function readLeftOut(plans: KvBucket, key: string): Promise<TaskLeftOut | null> {
   const entry = await plans.get(key);
-  if (entry === null) return null;
+  return entry === null ? null : decodePart(taskLeftOut, entry.value, "the list of devices left out");
+}
+
+function decodePart<T>(decoder: Decoder<T>, bytes: Uint8Array, what: string): T {
   try {
-    return decodeBytes(taskLeftOut, entry.value, documentMaxBytes(BUCKETS.taskPlan));
+    return decodeBytes(decoder, bytes, TASK_PLAN_MAX_BYTES);
   } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    throw planLost(`the devices that were left out: ${error.message}`);
+    throw isFleetError(error, "E_DECODE") ? planLost(`${what}: ${error.message}`) : error;
   }
+}
+
+function planLost(why: string): FleetError {
+  return new FleetError(`Cannot read the frozen plan: ${why}`, { code: "E_TASK_PLAN_LOST", failureClass: "internal" });
 }

@@ -3,8 +3,11 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
 import {
+  isTerminalRun,
   TASK_RUN_REASONS,
   type TaskPlanManifest,
   type TaskRun,
@@ -16,9 +19,7 @@ import {
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 
 /** Waves of a run, in the order in which they are released. */
-const WAVES = ["canaries", "others"] as const;
-/** One of {@link WAVES}. */
-export type Wave = (typeof WAVES)[number];
+export type Wave = "canaries" | "others";
 
 /** Where the devices of a wave stand. Results that came too late are in neither count. */
 export interface WaveCounts {
@@ -142,13 +143,13 @@ export interface RunStatusFacts {
   /** The run's deadline, in ms. */
   readonly expiresAtMs: number;
   /** Absent before the plan is frozen. */
-  readonly manifest?: TaskPlanManifest;
+  readonly manifest?: TaskPlanManifest | undefined;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
   /** Of planning, where there is no plan to count it. */
   readonly incapable?: number;
   /** The latest error that still says something of the run; absent for none. */
-  readonly lastError?: string;
+  readonly lastError?: string | undefined;
 }
 
 /**
@@ -159,26 +160,24 @@ export interface RunStatusFacts {
  */
 export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunStatusFacts): TaskRunStatus {
   const { canaries, expiresAtMs, lastError, manifest, nowMs, others, phase, reason } = facts;
-  const isOver = phase === "Complete" || phase === "Failed";
   const targets = canaries.targets + others.targets;
   const succeeded = canaries.succeeded + others.succeeded;
   const released = canaries.released + others.released;
   // A run that ended for its deadline: who was told and has not succeeded has failed it.
-  const missing = reason === "DeadlineExceeded" || reason === "CanaryTimedOut";
-  const failed = missing ? released - succeeded : canaries.failed + others.failed;
-  return {
+  const failed = isTimeout(reason) ? released - succeeded : canaries.failed + others.failed;
+  return defined({
     phase,
-    ...(isReason(reason) ? { reason } : {}),
+    reason: isReason(reason) ? reason : undefined,
     targets,
     canaries: canaries.targets,
     released,
     succeeded,
     failed,
     incapable: manifest?.incapable ?? facts.incapable ?? 0,
-    ...(manifest === undefined ? {} : { startedAt: manifest.createdAt }),
+    startedAt: manifest?.createdAt,
     expiresAt: manifest?.expiresAt ?? new Date(expiresAtMs).toISOString(),
-    ...(isOver ? { completedAt: new Date(nowMs).toISOString() } : {}),
-    ...(lastError === undefined ? {} : { lastError: bounded(lastError) }),
+    completedAt: isTerminalRun(phase) ? new Date(nowMs).toISOString() : undefined,
+    lastError: lastError === undefined ? undefined : bounded(lastError),
     conditions: nextConditions(
       previous?.conditions,
       [acceptedCondition(facts.spec, "run"), completeCondition(facts, { targets, released, succeeded, failed })],
@@ -186,7 +185,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
       facts.generation,
     ),
     observedGeneration: facts.generation,
-  };
+  });
 }
 
 function isReason(reason: TaskRunReason | RunStep): reason is TaskRunReason {
@@ -226,4 +225,14 @@ function completeCondition({ phase, reason, waitsFor }: RunStatusFacts, counts: 
  */
 export function runDeadlineMs({ metadata, spec }: Pick<TaskRun, "metadata" | "spec">): number {
   return Date.parse(metadata.creationTimestamp) + spec.deadlineSeconds * 1_000;
+}
+
+export function isTimeout(reason: TaskRunReason | RunStep): boolean {
+  return reason === "DeadlineExceeded" || reason === "CanaryTimedOut";
+}
+
+/** Lists the first few names and counts the rest, so that a status does not grow with the fleet. */
+export function someNames(names: readonly string[]): string {
+  const more = names.length - NAMED_DEVICES_MAX;
+  return names.slice(0, NAMED_DEVICES_MAX).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }

@@ -1,7 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { runId, systemFailed, systemSucceeded } from "../../tests/golden/task_documents.ts";
-import { judgeResult } from "./system_upgrade.ts";
+import { systemUpgrade } from "./system_upgrade.ts";
+import { readResult } from "./workload.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
@@ -9,9 +10,13 @@ function pure(name: string, fn: () => void): void {
 
 const KEY = { deviceId: "device-1", runId };
 const DEADLINE_MS = 10_000;
-const judge = (status: SystemUpgradeStatus, atMs = 9_000) => judgeResult(status, atMs, KEY, DEADLINE_MS);
 
-pure("judgeResult(): every phase, before and at the deadline", () => {
+function judge(status: SystemUpgradeStatus, receivedAtMs = 9_000) {
+  const value = new TextEncoder().encode(JSON.stringify(status));
+  return readResult(systemUpgrade, { key: "", value, revision: 1, receivedAtMs, deleted: false }, KEY, DEADLINE_MS);
+}
+
+pure("system upgrade: every phase, before and at the deadline", () => {
   for (const phase of SYSTEM_UPGRADE_PHASES) {
     for (const atMs of [DEADLINE_MS - 1, DEADLINE_MS, DEADLINE_MS + 1]) {
       const result = judge({ ...systemSucceeded, phase }, atMs);
@@ -22,7 +27,7 @@ pure("judgeResult(): every phase, before and at the deadline", () => {
   }
 });
 
-pure("judgeResult(): a success counts with a heartbeat of another boot only", () => {
+pure("system upgrade: a success counts with a heartbeat of another boot only", () => {
   const { firstHeartbeat, ...without } = systemSucceeded;
   assertEquals(judge(without).kind, "accepted");
   const bootId = systemSucceeded.summary?.bootIdBefore ?? "";
@@ -34,7 +39,7 @@ pure("judgeResult(): a success counts with a heartbeat of another boot only", ()
   assertEquals(judge(bare).kind, "succeeded");
 });
 
-pure("judgeResult(): a status of another attempt, run or device says nothing", () => {
+pure("system upgrade: a status of another attempt, run or device says nothing", () => {
   const other = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4e";
   for (const changes of [{ attemptId: other }, { runId: other }, { deviceId: "device-2" }]) {
     for (const status of [systemSucceeded, systemFailed]) {
@@ -43,7 +48,7 @@ pure("judgeResult(): a status of another attempt, run or device says nothing", (
   }
 });
 
-pure("judgeResult(): one line says why it failed", () => {
+pure("system upgrade: one line says why it failed", () => {
   const errorOf = (status: SystemUpgradeStatus) => {
     const result = judge(status);
     return result.kind === "failed" ? result.error : result.kind;

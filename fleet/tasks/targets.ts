@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { place, type PlacementRule } from "../../contracts/placement.ts";
-import { APT_FULL_UPGRADE_V1, type SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { CANARY_LABEL, CANARY_VALUE, type LeftOutReason } from "../../contracts/task_run.ts";
-import { judgeResult } from "./system_upgrade.ts";
+import { place } from "../../contracts/placement.ts";
+import { CANARY_LABEL, CANARY_VALUE, type LeftOutReason, type TaskRunSpec } from "../../contracts/task_run.ts";
+import { workloadOf } from "./registry.ts";
+import type { TaskWorkload } from "./workload.ts";
 
 /** Why it is not known what an updater can do. Nobody may take that for an updater that cannot. */
 export type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId">;
@@ -52,16 +52,16 @@ export interface RunTargets {
 /**
  * What is known of what a device's updater can do.
  *
- * @param said What the device's info says of it; an agent that has just started has not asked its updater yet
+ * @param reported What the device's info says of it; an agent that has just started has not asked its updater yet
  * @param kept What the device's status keeps of it
  * @param hasInfo Whether there is an info that can be read
  */
 export function knownCapabilities(
-  said: readonly string[] | undefined,
+  reported: readonly string[] | undefined,
   kept: readonly string[] | undefined,
   hasInfo: boolean,
 ): TargetCandidate["capabilities"] {
-  return said ?? kept ?? (hasInfo ? "UpdaterUnavailable" : "NoDeviceInfo");
+  return reported ?? kept ?? (hasInfo ? "UpdaterUnavailable" : "NoDeviceInfo");
 }
 
 /**
@@ -69,22 +69,22 @@ export function knownCapabilities(
  *
  * @param capabilities What is known of it
  */
-export function canUpgradeSystem(capabilities: TargetCandidate["capabilities"]): boolean {
-  return typeof capabilities !== "string" && capabilities.includes(APT_FULL_UPGRADE_V1);
+export function isCapable(workload: TaskWorkload, capabilities: TargetCandidate["capabilities"]): boolean {
+  return typeof capabilities !== "string" && capabilities.includes(workload.capability);
 }
 
 /**
  * What a run is to one device.
  *
- * @param rule Who may be placed
+ * @param spec Who may be placed
  * @param device The device
  */
-export function targetRole(rule: PlacementRule, device: TargetCandidate): TargetRole {
+export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRole {
   const { capabilities } = device;
-  if (!place(rule, device).placed) return "unplaced";
+  if (!place(spec, device).placed) return "unplaced";
   if (device.hasSharedId === true) return "SharedId";
   if (typeof capabilities === "string") return capabilities;
-  if (!canUpgradeSystem(capabilities)) return "UpdaterTooOld";
+  if (!isCapable(workloadOf(spec), capabilities)) return "UpdaterTooOld";
   return isCanary(device) ? "canary" : "other";
 }
 
@@ -94,19 +94,19 @@ function isCanary({ labels }: TargetCandidate): boolean {
 
 /** Gathers the targets of a run, device by device, so that a fleet need not be held twice. */
 export class TargetCollector {
-  readonly #rule: PlacementRule;
+  readonly #spec: TaskRunSpec;
   readonly #canaries: string[] = [];
   readonly #others: string[] = [];
   readonly #leftOut: LeftOutDevice[] = [];
 
-  /** @param rule Who may be placed */
-  constructor(rule: PlacementRule) {
-    this.#rule = rule;
+  /** @param spec Who may be placed */
+  constructor(spec: TaskRunSpec) {
+    this.#spec = spec;
   }
 
   /** Takes a device. */
   add(device: TargetCandidate): void {
-    const role = targetRole(this.#rule, device);
+    const role = targetRole(this.#spec, device);
     if (role === "canary") this.#canaries.push(device.id);
     else if (role === "other") this.#others.push(device.id);
     else if (role !== "unplaced") this.#leftOut.push({ id: device.id, isCanary: isCanary(device), reason: role });
@@ -141,14 +141,14 @@ export const TASK_TARGET_STATES = [
 export type TaskTargetState = (typeof TASK_TARGET_STATES)[number];
 
 /** What stands in the buckets of one target. */
-export interface TaskTargetFacts {
+export interface TaskTargetFacts<Status = unknown> {
   readonly deviceId: string;
   readonly runId: string;
   readonly hasIntent: boolean;
   /** Whether it has ever got an intent, as far as anybody knows. */
   readonly wasReleased: boolean;
   /** What it says, and when the broker received it, in ms; null for nothing that can be read. */
-  readonly status: { readonly value: SystemUpgradeStatus; readonly receivedAtMs: number } | null;
+  readonly status: { readonly value: Status; readonly receivedAtMs: number } | null;
 }
 
 /**
@@ -157,11 +157,13 @@ export interface TaskTargetFacts {
  * @param facts What stands in the buckets
  * @param lateFromMs From then on a result is late, in ms
  */
-export function taskTargetState(facts: TaskTargetFacts, lateFromMs: number): TaskTargetState {
+export function taskTargetState<Status>(
+  workload: TaskWorkload<Status>,
+  facts: TaskTargetFacts<Status>,
+  lateFromMs: number,
+): TaskTargetState {
   const { deviceId, hasIntent, runId, status, wasReleased } = facts;
-  const result = status === null
-    ? null
-    : judgeResult(status.value, status.receivedAtMs, { deviceId, runId }, lateFromMs);
+  const result = status && workload.judge(status.value, { deviceId, runId }, status.receivedAtMs >= lateFromMs);
   if (result === null || result.kind === "ignored") {
     if (hasIntent) return "unanswered";
     return wasReleased ? "withdrawn" : "waiting";

@@ -1,12 +1,14 @@
 import { assertEquals } from "@std/assert";
+import { runSpec } from "../../tests/fakes/task_samples.ts";
 import { runId, systemFailed, systemSucceeded } from "../../tests/golden/task_documents.ts";
-import { canUpgradeSystem, knownCapabilities, TargetCollector, targetRole, taskTargetState } from "./targets.ts";
+import { systemUpgrade } from "./system_upgrade.ts";
+import { isCapable, knownCapabilities, TargetCollector, targetRole, taskTargetState } from "./targets.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
 }
 
-const RULE = { allowedGroups: ["edge"], targetSelector: { matchLabels: { site: "basel" } } };
+const RULE = runSpec({ allowedGroups: ["edge"], targetSelector: { matchLabels: { site: "basel" } } });
 const CAPABLE = ["https", "AptFullUpgradeV1"];
 const device = (id: string, changes: Record<string, unknown> = {}) => ({
   id,
@@ -40,12 +42,16 @@ pure("targetRole(): every way to be a target, and not to be one", () => {
 
 pure("targetRole(): an empty selector takes every authorized device, matchExpressions none", () => {
   const plain = device("d", { labels: { "device-id": "d" } });
-  assertEquals(targetRole({ allowedGroups: ["edge"], targetSelector: {} }, plain), "other");
-  assertEquals(targetRole({ allowedGroups: ["edge"], targetSelector: { matchExpressions: [] } }, plain), "unplaced");
+  assertEquals(targetRole({ ...RULE, targetSelector: {} }, plain), "other");
+  assertEquals(targetRole({ ...RULE, targetSelector: { matchExpressions: [] } }, plain), "unplaced");
 });
 
-pure("canUpgradeSystem(): the updater itself must say so", () => {
-  assertEquals([canUpgradeSystem(CAPABLE), canUpgradeSystem(["https"]), canUpgradeSystem("NoDeviceInfo")], [
+pure("isCapable(): the updater itself must say so", () => {
+  assertEquals([
+    isCapable(systemUpgrade, CAPABLE),
+    isCapable(systemUpgrade, ["https"]),
+    isCapable(systemUpgrade, "NoDeviceInfo"),
+  ], [
     true,
     false,
     false,
@@ -106,7 +112,7 @@ Deno.test({
       const status = value === null ? null : { value, receivedAtMs };
       const known = { hasIntent: intent === "stands", wasReleased: intent !== "never" };
       const facts = { deviceId: "device-1", runId, ...known, status };
-      assertEquals(taskTargetState(facts, 10), wanted, JSON.stringify(facts));
+      assertEquals(taskTargetState(systemUpgrade, facts, 10), wanted, JSON.stringify(facts));
     }
   },
 });

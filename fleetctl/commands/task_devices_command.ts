@@ -9,6 +9,7 @@ import { counted } from "../../fleet/display/format.ts";
 import type { TaskOnDevices, TaskTargetDocuments } from "../../fleet/fleet_access.ts";
 import { lateFromMs } from "../../fleet/tasks/history.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
 import { type LeftOutDevice, type TaskTargetState, taskTargetState } from "../../fleet/tasks/targets.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -60,7 +61,7 @@ export function targetsOfRun(
     const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
     const wasReleased = hasIntent || hadIntent || released >= waveEnd;
     const said = status.kind === "value" ? status : null;
-    const state = taskTargetState({ deviceId, runId, hasIntent, wasReleased, status: said }, endMs);
+    const state = taskTargetState(systemUpgrade, { deviceId, runId, hasIntent, wasReleased, status: said }, endMs);
     return { deviceId, isCanary, device: byId.get(deviceId) ?? null, state, hasIntent, status };
   };
   const all = [...plan.canaries.map((id) => target(id, true)), ...plan.others.map((id) => target(id, false))];

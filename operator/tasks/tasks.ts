@@ -1,126 +1,95 @@
 /**
- * The part of the operator that runs tasks: its view, its watches, and the queue of runs that must be looked at.
+ * The task controller: informers on runs, intents and plans feed one queue of runs to reconcile.
  *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { WatchEvent } from "../../lib/bus/port.ts";
-import type { FollowSource } from "../runtime/watch_source.ts";
+import { RECONCILE_SLICE_MS } from "../../contracts/limits.ts";
+import { storeSource } from "../../fleet/stores/store_source.ts";
+import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
+import type { AttemptKey, TaskWorkload } from "../../fleet/tasks/workload.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import { Informer, type RunnableInformer } from "../../lib/informer.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
-import { WriteThrottle } from "../runtime/status_write.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
-import { EndedRuns } from "./ended_runs.ts";
-import { IntentIndex } from "./intent_index.ts";
-import { RunView } from "./run_view.ts";
-import type { TaskContext } from "./task_context.ts";
-import { TaskRunReconciler } from "./task_run_reconciler.ts";
+import { IntentCache, RunCache } from "./caches.ts";
+import type { RequeueMs, TaskContext } from "./context.ts";
+import { RunReconciler } from "./reconciler.ts";
 
-/** What it works with. */
-export interface TasksOptions extends Omit<TaskContext, "runs" | "intents" | "look" | "store"> {
-  readonly store: ResourceStore;
-  /** Pause between two status writes of one run, in ms. */
-  readonly statusWriteIntervalMs: number;
-  /** Makes a queue with the operator's bounds. */
-  readonly queue: (what: string, handle: (key: string) => Promise<number | null>) => WorkQueue;
+export interface TasksOptions extends Omit<TaskContext, "runs" | "intents" | "enqueue"> {
+  /** Creates a queue with the operator's limits. */
+  readonly queue: (what: string, handle: (key: string) => Promise<RequeueMs>) => WorkQueue;
 }
 
-/** Names of what it reads, in this order: the run of an intent or a plan is known before it. */
-export const TASK_SOURCES = ["TaskRun", BUCKETS.systemUpgradeIntent, BUCKETS.taskPlan] as const;
-
-/** Runs tasks. */
 export class Tasks {
-  readonly #options: TasksOptions;
-  readonly #runs = new RunView();
-  readonly #intents: IntentIndex;
-  readonly #reconciler: TaskRunReconciler;
-  readonly #endedRuns: EndedRuns;
+  /** To be synced in this order, so that a run is known before its intents and its plan. */
+  readonly informers: readonly RunnableInformer[];
+  readonly #context: TaskContext;
+  readonly #reconciler: RunReconciler;
   readonly #queue: WorkQueue;
-  readonly #ending = new AbortController();
 
   constructor(options: TasksOptions) {
-    this.#options = options;
-    const { clock, fleet, log, statusWriteIntervalMs } = options;
-    this.#intents = new IntentIndex({
-      onIntent: (runId, deviceId) => {
-        this.#endedRuns.takeIntent(runId, deviceId);
-        this.#queue.addAfter(runId, this.#reconciler.takeIntent(runId, deviceId));
-      },
-      share: (deviceId) => fleet.device(deviceId)?.id ?? deviceId,
-      log,
-    });
-    const context: TaskContext = {
+    this.#context = {
       ...options,
-      runs: this.#runs,
-      intents: this.#intents,
-      look: (runId) => this.#queue.add(runId),
+      sliceMs: RECONCILE_SLICE_MS,
+      runs: new RunCache(),
+      intents: new IntentCache((deviceId) => options.fleet.device(deviceId)?.id ?? deviceId),
+      enqueue: (runId) => this.#queue.add(runId),
     };
-    const throttle = new WriteThrottle(statusWriteIntervalMs, clock);
-    const recordThrottle = new WriteThrottle(statusWriteIntervalMs, clock);
-    this.#endedRuns = new EndedRuns(context, recordThrottle, this.#ending.signal);
-    this.#reconciler = new TaskRunReconciler(context, throttle, this.#endedRuns, this.#ending.signal);
+    this.#reconciler = new RunReconciler(this.#context);
     this.#queue = options.queue("run", (runId) => this.#reconciler.reconcile(runId));
+    this.informers = [
+      this.#runInformer(),
+      ...TASK_WORKLOADS.map((workload) => this.#intentInformer(workload)),
+      this.#planInformer(),
+    ];
   }
 
-  /** Figures for logs and measurements. */
   get figures(): Readonly<Record<"waiting" | "failing", number>> {
     return { waiting: this.#queue.size, failing: this.#queue.failing };
   }
 
-  /**
-   * Follows what it reads.
-   *
-   * @param follow Follows one source; each waits for its turn in the order of {@link TASK_SOURCES}
-   */
-  watches(follow: FollowSource): Promise<void>[] {
-    const { bucket, store } = this.#options;
-    return [
-      follow<StoreEvent<"TaskRun">>({
-        name: "TaskRun",
-        open: (signal) => store.watch("TaskRun", signal),
-        onReopen: () => {},
-        onEvent: (event) => {
-          for (const runId of this.#runs.takeEvent(event)) this.#queue.add(runId);
-        },
-      }),
-      follow<WatchEvent>({
-        name: BUCKETS.systemUpgradeIntent,
-        open: async (signal) => (await bucket(BUCKETS.systemUpgradeIntent)).watch("*.*", signal),
-        onReopen: () => this.#intents.restart(),
-        onEvent: (event) => this.#intents.takeEvent(event),
-      }),
-      follow<WatchEvent>({
-        name: BUCKETS.taskPlan,
-        // Manifests only: the keys of chunks have more tokens.
-        open: async (signal) => (await bucket(BUCKETS.taskPlan)).watch("*", signal),
-        onReopen: () => {},
-        onEvent: (event) => {
-          if (event.kind !== "entry" || event.entry.deleted) return;
-          const { key: runId } = event.entry;
-          if (this.#endedRuns.takePlan(runId)) this.#queue.add(runId);
-        },
-      }),
-    ];
-  }
-
-  /** Starts no more work until {@link resume}. */
   pause(): void {
     this.#queue.pause();
   }
 
-  /** Ends a {@link pause}, and looks at everything anew: nobody knows what happened meanwhile. */
+  /** Also enqueues every run, since anything may have happened during the pause. */
   resume(): void {
+    const { enqueue, intents, runs } = this.#context;
     this.#queue.resume();
-    for (const runId of this.#runs.runIds) this.#queue.add(runId);
-    for (const runId of this.#intents.runIds) this.#queue.add(runId);
+    for (const runId of [...runs.runIds, ...intents.runIds]) enqueue(runId);
   }
 
-  /** Works until the signal aborts, and then ends what it has begun. */
+  /** Runs until the signal aborts and the reconciles in progress have finished. */
   async run(signal: AbortSignal): Promise<void> {
     try {
       await this.#queue.run(signal);
     } finally {
-      this.#ending.abort();
-      await Promise.all([this.#reconciler.close(), this.#endedRuns.close()]);
+      await this.#reconciler.close();
     }
+  }
+
+  #runInformer(): RunnableInformer {
+    const { enqueue, runs, store } = this.#context;
+    return new Informer(storeSource(store, "TaskRun"), {
+      cachedKeys: () => runs.names(),
+      onPut: ({ key, resource }) => {
+        if (resource === undefined) runs.putMalformed(key);
+        else runs.put(resource).forEach(enqueue);
+      },
+      onDelete: (name, how) => runs.delete(name, how).forEach(enqueue),
+    }, this.#context);
+  }
+
+  #intentInformer(workload: TaskWorkload): RunnableInformer {
+    const { bucket, intents, log } = this.#context;
+    const source = bucketSource(workload.intentBucket, () => bucket(workload.intentBucket), "*.*");
+    const onIntent = (attempt: AttemptKey) => this.#queue.addAfter(attempt.runId, this.#reconciler.onIntent(attempt));
+    return new Informer(source, intents.handlers(workload, onIntent, log), this.#context);
+  }
+
+  #planInformer(): RunnableInformer {
+    // Matches manifests only: the keys of chunks have more tokens.
+    const source = bucketSource(BUCKETS.taskPlan, () => this.#context.bucket(BUCKETS.taskPlan), "*");
+    return new Informer(source, { onPut: ({ key }) => this.#reconciler.onPlan(key) }, this.#context);
   }
 }

@@ -26,7 +26,6 @@ import { StoredDeploymentWrites } from "../../../operator/deployments/deployment
 import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { ResourceOf } from "../../../fleet/stores/port.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { DyingBus } from "../../fakes/dying_bus.ts";
 import { deployment, release } from "../../fakes/operator_samples.ts";
 import { type DeviceScript, ScriptedDevice } from "../../fakes/scripted_device.ts";
@@ -84,7 +83,6 @@ export class OperatorWorld {
       store,
       writes: new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent)),
       deploymentWrites: new StoredDeploymentWrites(store, (name) => bus.bucket(name)),
-      taskWrites: new StoredTaskWrites(store, (name) => bus.bucket(name)),
       groups: deviceSpecGroups,
       bounds: TEST_BOUNDS,
       statusWriteIntervalMs: 20,

@@ -9,7 +9,6 @@ import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
 import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
 import { DyingBus } from "../../fakes/dying_bus.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TaskWorld } from "./task_world.ts";
@@ -42,7 +41,6 @@ async function operateUntilKilled(
     store,
     writes: new StoreWrites(store, () => bucket(BUCKETS.upgradeIntent)),
     deploymentWrites: new StoredDeploymentWrites(store, bucket),
-    taskWrites: new StoredTaskWrites(store, bucket),
   });
   const isKilled = await Promise.race([bus.dead.then(() => true), done.then(() => false)]);
   const stopped = stop();

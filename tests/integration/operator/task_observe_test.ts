@@ -1,25 +1,25 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { Observer } from "../../../operator/runtime/observer.ts";
-import { ObservedTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { observing } from "../../../operator/runtime/observe.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TaskWorld } from "./task_world.ts";
 
 testOnNats(
-  "tasks: in observe mode what would be frozen, written and withdrawn is told, and nothing is",
+  "tasks: in observe mode what would be frozen, written and withdrawn is printed, and nothing is",
   async (world) => {
     const tasks = new TaskWorld(world);
     const lines: string[] = [];
-    const taskWrites = new ObservedTaskWrites(new Observer((line) => lines.push(line)));
-    const told = (write: string) => waitUntil(write, () => lines.some((line) => line.includes(`"write":"${write}"`)));
+    const readOnly = observing(world, (line) => lines.push(line));
+    const printed = (write: string) =>
+      waitUntil(write, () => lines.some((line) => line.includes(`"write":"${write}"`)));
     try {
       const stop = await world.operator();
       await tasks.devices(["d1", "d2"], { outcome: () => "ignored" });
       await stop();
       const { metadata: { uid } } = await tasks.create("upgrade");
-      const stopObserving = await world.operator({ taskWrites });
-      await told("writePlan");
+      const stopObserving = await world.operator(readOnly);
+      await printed("writePlan");
       const plan = lines.find((line) => line.includes("writePlan"));
       assert(plan?.includes('"targets":2'), plan);
       assertEquals(await (await world.bus.bucket(BUCKETS.taskPlan)).get(uid), null);
@@ -31,8 +31,8 @@ testOnNats(
       await stopWorking();
       const before = await tasks.intents(uid);
       await world.store.delete("TaskRun", "upgrade");
-      await world.operator({ taskWrites, taskSettleMs: 50 });
-      await told("removeIntent");
+      await world.operator({ ...readOnly, taskSettleMs: 50 });
+      await printed("removeIntent");
       assertEquals([before, await tasks.intents(uid)], [["d1", "d2"], ["d1", "d2"]]);
     } finally {
       await tasks.close();

@@ -3,16 +3,13 @@ import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../
 import { FleetError } from "../../../contracts/errors.ts";
 import { RELEASE_BATCH } from "../../../contracts/limits.ts";
 import type { TaskRun } from "../../../contracts/task_run.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { FleetCache } from "../../../operator/devices/fleet_cache.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
-import { type ReleasedRun, releaseWave } from "../../../operator/tasks/intent_release.ts";
-import { RunProgress } from "../../../operator/tasks/run_progress.ts";
-import { RunView } from "../../../operator/tasks/run_view.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
+import { type ReleasedRun, releaseWave } from "../../../operator/tasks/intents.ts";
+import { RunProgress } from "../../../operator/tasks/progress.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
 import { runSpec } from "../../fakes/task_samples.ts";
@@ -48,19 +45,19 @@ async function world(deviceCount: number) {
   const released: ReleasedRun = { plan, progress: new RunProgress(plan), checkedWave: null };
   // Groups as the watch has told them, and as the source has them; a test that gives one gives both.
   type Groups = (id: string) => string[];
-  const told = { groupsOf: ((_id) => ["edge"]) as Groups, read: null as Groups | null, nowMs: START_MS };
-  const runs = new RunView();
+  const source = { groupsOf: ((_id) => ["edge"]) as Groups, read: null as Groups | null, nowMs: START_MS };
+  const runs = new RunCache();
   const context = {
     fleet,
     runs,
-    intents: new IntentIndex({ onIntent: () => {}, share: (id) => id, log: silentLogger }),
+    intents: new IntentCache(),
+    bucket: (name: BucketName) => bus.bucket(name),
     store,
-    writes: new StoredTaskWrites(store, (name: BucketName) => bus.bucket(name)),
     groups: scriptedGroups(
-      ({ metadata }) => Promise.resolve(told.groupsOf(metadata.name)),
-      ({ metadata }) => Promise.resolve((told.read ?? told.groupsOf)(metadata.name)),
+      ({ metadata }) => Promise.resolve(source.groupsOf(metadata.name)),
+      ({ metadata }) => Promise.resolve((source.read ?? source.groupsOf)(metadata.name)),
     ),
-    time: { nowMs: () => told.nowMs },
+    time: { nowMs: () => source.nowMs },
   };
   const run: TaskRun = started.resource;
   const written = () =>
@@ -75,52 +72,52 @@ async function world(deviceCount: number) {
     release: () => releaseWave(context, run, released, "others"),
     run,
     store,
-    told,
+    source,
     written,
   };
 }
 
 Deno.test("release: a wave is checked whole before its first intent", async () => {
-  const { release, told, written } = await world(RELEASE_BATCH + 10);
+  const { release, source, written } = await world(RELEASE_BATCH + 10);
   // The last of them, far behind the first batch.
-  told.groupsOf = (id) => id === "d073" ? ["core"] : ["edge"];
+  source.groupsOf = (id) => id === "d073" ? ["core"] : ["edge"];
   assertEquals(await release(), { kind: "revoked", deviceId: "d073" });
   assertEquals(written(), []);
 });
 
 Deno.test("release: each device is checked again right before its own intent", async () => {
-  const { release, told, written } = await world(5);
+  const { release, source, written } = await world(5);
   // Authorized while the wave is looked at, and not any more when its own turn comes.
   let asked = 0;
-  told.groupsOf = (id) => ++asked > 5 && id === "d003" ? [] : ["edge"];
+  source.groupsOf = (id) => ++asked > 5 && id === "d003" ? [] : ["edge"];
   assertEquals(await release(), { kind: "revoked", deviceId: "d003" });
   assert(!written().includes("d003"));
 });
 
 Deno.test("release: a device that was revoked at the source gets no intent, whatever the watch has told", async () => {
-  const { ids, release, told, written } = await world(3);
-  told.read = (id) => id === "d001" ? [] : ["edge"];
+  const { ids, release, source, written } = await world(3);
+  source.read = (id) => id === "d001" ? [] : ["edge"];
   assertEquals((await assertRejects(release, FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
-  told.groupsOf = told.read;
+  source.groupsOf = source.read;
   assertEquals(await release(), { kind: "revoked", deviceId: "d001" });
   assertEquals(written(), ids.filter((id) => id !== "d001"));
 });
 
 Deno.test("release: a watch that lags behind a new authorization ends no run", async () => {
-  const { ids, release, told, written } = await world(3);
-  told.read = () => ["edge"];
-  told.groupsOf = (id) => id === "d001" ? [] : ["edge"];
+  const { ids, release, source, written } = await world(3);
+  source.read = () => ["edge"];
+  source.groupsOf = (id) => id === "d001" ? [] : ["edge"];
   const error = await assertRejects(release, FleetError);
   assertEquals([error.code, error.retry, written()], ["E_TASK_GROUPS_UNKNOWN", "transient", []]);
-  told.groupsOf = told.read;
+  source.groupsOf = source.read;
   assertEquals([await release(), written()], [{ kind: "released" }, ids]);
 });
 
 Deno.test("release: goes on in batches, and checks the later ones right before their intents too", async () => {
-  const { ids, release, told, written } = await world(RELEASE_BATCH + 3);
+  const { ids, release, source, written } = await world(RELEASE_BATCH + 3);
   assertEquals(await release(), { kind: "released" });
   assertEquals(written(), ids.slice(0, RELEASE_BATCH));
-  told.groupsOf = (id) => id === "d065" ? [] : ["edge"];
+  source.groupsOf = (id) => id === "d065" ? [] : ["edge"];
   assertEquals(await release(), { kind: "revoked", deviceId: "d065" });
 });
 
@@ -183,7 +180,7 @@ Deno.test("release: a run that the watch has told to be deleted is over, whateve
   const read = store.get.bind(store);
   store.get = async (kind, name) => {
     const found = await read(kind, name);
-    if (kind === "TaskRun") runs.takeEvent({ kind: "delete", name });
+    if (kind === "TaskRun") runs.delete(name, "deleted");
     return found;
   };
   assertEquals([await release(), written()], [{ kind: "over" }, []]);
@@ -192,8 +189,8 @@ Deno.test("release: a run that the watch has told to be deleted is over, whateve
 
 Deno.test("release: nothing at the deadline", async () => {
   for (const [nowMs, kind] of [[START_MS + 999, "released"], [START_MS + 1_000, "over"]] as const) {
-    const { release, told } = await world(1);
-    told.nowMs = nowMs;
+    const { release, source } = await world(1);
+    source.nowMs = nowMs;
     assertEquals((await release()).kind, kind);
   }
 });

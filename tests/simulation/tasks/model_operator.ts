@@ -8,17 +8,14 @@ import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
 import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
 import { Interner } from "../../../operator/runtime/interner.ts";
-import { WriteThrottle } from "../../../operator/runtime/status_write.ts";
-import { EndedRuns } from "../../../operator/tasks/ended_runs.ts";
-import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
-import { RunView } from "../../../operator/tasks/run_view.ts";
-import type { TaskContext } from "../../../operator/tasks/task_context.ts";
-import { TaskRunReconciler } from "../../../operator/tasks/task_run_reconciler.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
+import type { TaskContext } from "../../../operator/tasks/context.ts";
+import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
 import { type FakeClock, settle } from "../../fakes/fake_clock.ts";
 import type { MemoryBroker, MemoryBus } from "../../fakes/memory_bus.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
@@ -32,14 +29,12 @@ export class ModelOperator {
   readonly #store: EmbeddedStore;
   readonly #groups: GroupAnswers;
   /** Groups as it saw them last. */
-  readonly #told = new Map<string, readonly string[]>();
+  readonly #cachedGroups = new Map<string, readonly string[]>();
   readonly #fleet = new FleetCache();
   readonly #interner = new Interner();
-  readonly #runs = new RunView();
-  readonly #intents: IntentIndex;
-  readonly #ending = new AbortController();
-  readonly #ended: EndedRuns;
-  readonly #reconciler: TaskRunReconciler;
+  readonly #runs = new RunCache();
+  readonly #intents = new IntentCache();
+  readonly #reconciler: RunReconciler;
   #known = new Map<string, string>();
   /** Runs that it knows only by what is left of them, or that it has seen before. */
   readonly #unknown = new Set<string>();
@@ -49,23 +44,14 @@ export class ModelOperator {
     this.#store = store;
     this.#groups = groups;
     const bucket = (name: BucketName) => bus.bucket(name);
-    this.#intents = new IntentIndex({
-      onIntent: (runId, deviceId) => {
-        this.#ended.takeIntent(runId, deviceId);
-        this.#reconciler.takeIntent(runId, deviceId);
-      },
-      share: (id) => id,
-      log: silentLogger,
-    });
     const context: TaskContext = {
       fleet: this.#fleet,
       runs: this.#runs,
       intents: this.#intents,
       store,
       bucket,
-      writes: new StoredTaskWrites(store, bucket),
       groups: scriptedGroups(
-        ({ metadata }) => Promise.resolve(this.#told.get(metadata.name) ?? []),
+        ({ metadata }) => Promise.resolve(this.#cachedGroups.get(metadata.name) ?? []),
         (device) => groups.groupsOf(device),
       ),
       time: { nowMs: () => clock.nowMs() },
@@ -73,10 +59,10 @@ export class ModelOperator {
       log: silentLogger,
       retry: { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS },
       settleMs: SETTLE_MS,
-      look: () => {},
+      statusWriteIntervalMs: 0,
+      enqueue: (runId) => this.#unknown.add(runId),
     };
-    this.#ended = new EndedRuns(context, new WriteThrottle(0, clock), this.#ending.signal);
-    this.#reconciler = new TaskRunReconciler(context, new WriteThrottle(0, clock), this.#ended, this.#ending.signal);
+    this.#reconciler = new RunReconciler(context);
   }
 
   /** A new life. */
@@ -92,18 +78,20 @@ export class ModelOperator {
     const names = new Map(runs.map(({ metadata }) => [metadata.name, metadata.uid]));
     for (const name of this.#known.keys()) {
       if (names.has(name)) continue;
-      for (const runId of this.#runs.takeEvent({ kind: "delete", name })) this.#unknown.add(runId);
+      for (const runId of this.#runs.delete(name, "deleted")) this.#unknown.add(runId);
     }
-    for (const run of runs) this.#runs.takeEvent({ kind: "put", resource: run });
+    for (const run of runs) this.#runs.put(run);
     this.#known = names;
-    this.#intents.takeEvent({ kind: "restarted" });
-    const intents = await this.bus.bucket(BUCKETS.systemUpgradeIntent);
-    await intents.snapshot("*.*", (entry) => this.#intents.takeEvent({ kind: "entry", entry }));
-    this.#intents.takeEvent({ kind: "current" });
-    const plans = await this.bus.bucket(BUCKETS.taskPlan);
-    await plans.snapshot("*", ({ key }) => {
-      if (this.#ended.takePlan(key)) this.#unknown.add(key);
+    const handlers = this.#intents.handlers(systemUpgrade, (key) => this.#reconciler.onIntent(key), silentLogger);
+    const unlisted = new Set(handlers.cachedKeys?.());
+    await (await this.bus.bucket(systemUpgrade.intentBucket)).snapshot("*.*", (entry) => {
+      unlisted.delete(entry.key);
+      if (entry.deleted) handlers.onDelete?.(entry.key, "deleted");
+      else handlers.onPut(entry);
     });
+    for (const key of unlisted) handlers.onDelete?.(key, "vanished");
+    const plans = await this.bus.bucket(BUCKETS.taskPlan);
+    await plans.snapshot("*", ({ key }) => this.#reconciler.onPlan(key));
   }
 
   async #lookAtDevices(): Promise<void> {
@@ -115,7 +103,7 @@ export class ModelOperator {
       const version = Math.max(Number(this.#fleet.toldVersion), Number(device.metadata.resourceVersion));
       this.#fleet.toldVersion = String(version);
       // A source that fails tells nothing: what was told stays.
-      await this.#groups.groupsOf(device).then((groups) => this.#told.set(id, groups), () => {});
+      await this.#groups.groupsOf(device).then((groups) => this.#cachedGroups.set(id, groups), () => {});
     }
     for (const id of [...this.#fleet.deviceIds]) if (!there.has(id)) this.#fleet.dropDevice(id, null);
     await (await this.bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
@@ -139,8 +127,7 @@ export class ModelOperator {
 
   /** Ends this life, wherever it is. */
   async stop(): Promise<void> {
-    this.#ending.abort();
-    await Promise.all([this.#reconciler.close(), this.#ended.close()]);
+    await this.#reconciler.close();
     await this.bus.close();
   }
 }

@@ -7,8 +7,7 @@ import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
 import { Interner } from "../../../operator/runtime/interner.ts";
-import { planRun } from "../../../operator/tasks/run_planner.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { planRun } from "../../../operator/tasks/planner.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
 import { RUN_ID, taskRun } from "../../fakes/task_samples.ts";
@@ -62,7 +61,6 @@ async function planner(devices: readonly string[]) {
     context: {
       fleet,
       bucket,
-      writes: new StoredTaskWrites(store, bucket),
       store,
       groups: scriptedGroups(() => Promise.reject(new Error("the watch is not asked")), ({ metadata, spec }) => {
         asked.push(metadata.name);
@@ -142,19 +140,11 @@ Deno.test("planning: who comes second loads the first one's plan, whatever the f
 
 Deno.test("planning: chunks without a manifest are no plan", async () => {
   const { broker, context, plans } = await planner(["d1 basel"]);
-  const bus = broker.connect();
-  await assertRejects(() =>
-    planRun({
-      ...context,
-      writes: {
-        writeLeftOut: () => Promise.resolve(),
-        writePlan: async ({ chunks }) => {
-          for (const { bytes, key } of chunks) await (await bus.bucket(BUCKETS.taskPlan)).put(key, bytes);
-          throw new Error("killed");
-        },
-      },
-    }, taskRun({ createdAtMs: START_MS }))
-  );
+  const dying = await broker.connect().bucket(BUCKETS.taskPlan);
+  dying.update = () => Promise.reject(new Error("killed"));
+  const bucket = () => Promise.resolve(dying);
+  await assertRejects(() => planRun({ ...context, bucket }, taskRun({ createdAtMs: START_MS })), Error, "killed");
+  assertEquals((await plans.snapshot(">", () => {})).entries, 1);
   assertEquals(await loadPlan(plans, RUN_ID), null);
   assertEquals((await planRun(context, taskRun({ createdAtMs: START_MS }))).kind, "frozen");
 });

@@ -1,47 +1,116 @@
 /**
- * Where the devices of a run stand, counted as results come: one byte per device, so that a run over the largest fleet
- * fits in memory, and each event costs the same whatever the fleet's size.
- *
- * A device only ever moves forward; what came after the deadline is kept apart.
+ * Reads the results that devices report for a run, and counts them.
  *
  * @module
  */
+import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
-import type { TaskResult } from "../../fleet/tasks/system_upgrade.ts";
+import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
+import {
+  attemptKey,
+  readResult,
+  splitAttemptKey,
+  type TaskResult,
+  type TaskWorkload,
+} from "../../fleet/tasks/workload.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import { Informer } from "../../lib/informer.ts";
+import type { TaskContext } from "./context.ts";
 
-/** How a device stands in its run. */
-export const TARGET_STATES = ["waiting", "released", "late", "succeeded", "failed"] as const;
-/** One of {@link TARGET_STATES}. */
-export type TargetState = (typeof TARGET_STATES)[number];
+type ValidResult = Exclude<TaskResult, { kind: "ignored" }>;
 
+interface RunResultsOptions {
+  readonly runId: string;
+  readonly workload: TaskWorkload;
+  readonly lateFromMs: number;
+  /** May be called again with the same result. Deleting a status retracts nothing. */
+  readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number) => void;
+}
+
+/** The statuses of one run's devices, judged by its workload. */
+export class RunResults {
+  readonly #context: TaskContext;
+  readonly #options: RunResultsOptions;
+  readonly #stopping = new AbortController();
+  #informer: Informer<BusEntry> | undefined;
+  #watching: Promise<void> | undefined;
+
+  constructor(context: TaskContext, options: RunResultsOptions) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  /** Reports results until {@link stop}. Enqueues the run after the first listing, and after each result from then on. */
+  watch(): void {
+    const { enqueue } = this.#context;
+    const { runId } = this.#options;
+    this.#informer = new Informer(bucketSource(`statuses of run ${runId}`, () => this.#bucket(), runFilter(runId)), {
+      onPut: (entry) => {
+        this.#report(entry);
+        if (this.hasSynced) enqueue(runId);
+      },
+      onCurrent: () => enqueue(runId),
+    }, this.#context);
+    this.#watching = this.#informer.run(this.#stopping.signal);
+  }
+
+  get hasSynced(): boolean {
+    return this.#informer?.hasSynced ?? false;
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#watching;
+  }
+
+  /** Reports every result stored right now, bypassing the watch. */
+  async list(): Promise<void> {
+    await (await this.#bucket()).snapshot(runFilter(this.#options.runId), (entry) => this.#report(entry));
+  }
+
+  /** Reads one device's result, bypassing the watch. */
+  async get(deviceId: string): Promise<TaskResult | null> {
+    const { lateFromMs, runId, workload } = this.#options;
+    const entry = await (await this.#bucket()).get(attemptKey(deviceId, runId));
+    return entry === null ? null : readResult(workload, entry, { deviceId, runId }, lateFromMs);
+  }
+
+  #bucket(): Promise<KvBucket> {
+    return this.#context.bucket(this.#options.workload.statusBucket);
+  }
+
+  #report(entry: BusEntry): void {
+    const { lateFromMs, onResult, workload } = this.#options;
+    const attempt = splitAttemptKey(entry.key);
+    if (entry.deleted || attempt === null) return;
+    const result = readResult(workload, entry, attempt, lateFromMs);
+    if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs);
+    const fields = { bucket: workload.statusBucket, key: entry.key, problem: result.problem };
+    this.#context.log.state(`malformed ${fields.bucket}/${entry.key}`, "a document cannot be read", fields, "warn");
+  }
+}
+
+const TARGET_STATES = ["waiting", "released", "late", "succeeded", "failed"] as const;
 const WAITING = 0;
 const RELEASED = 1;
 const LATE = 2;
 const SUCCEEDED = 3;
 const FAILED = 4;
 
-interface Counts {
-  targets: number;
-  released: number;
-  succeeded: number;
-  failed: number;
-}
+type Counts = Record<keyof WaveCounts, number>;
 
-/** The latest failure of a device. */
-export interface RunError {
+interface RunError {
   readonly deviceId: string;
   readonly error: string;
   readonly receivedAtMs: number;
 }
 
-/** A failure in one line, with its device. */
-export function errorLine({ deviceId, error }: RunError): string {
-  return bounded(`${deviceId}: ${error}`);
-}
-
-/** Devices of a run. */
+/**
+ * The state of a run's targets, one byte each so that the largest fleet fits in memory. Each event takes constant time,
+ * and a device only ever moves forward.
+ */
 export class RunProgress {
   readonly #plan: TaskPlan;
   /** Canaries first, then the others. */
@@ -64,14 +133,14 @@ export class RunProgress {
     this.#cursor = { canaries: 0, others: 0 };
   }
 
-  /** Counts of a wave. */
-  counts(wave: Wave): WaveCounts {
-    return { ...this.#counts[wave] };
+  get counts(): Record<Wave, WaveCounts> {
+    return { canaries: { ...this.#counts.canaries }, others: { ...this.#counts.others } };
   }
 
-  /** The latest failure; null while there is none. */
-  get latestError(): RunError | null {
-    return this.#latestError;
+  /** The latest failure and its device, in one line. */
+  get lastError(): string | undefined {
+    const latest = this.#latestError;
+    return latest === null ? undefined : bounded(`${latest.deviceId}: ${latest.error}`);
   }
 
   /** When the broker received the last result that counts, in ms; 0 while there is none. */
@@ -80,7 +149,7 @@ export class RunProgress {
   }
 
   /** How a device stands; undefined for one that is no target. */
-  stateOf(deviceId: string): TargetState | undefined {
+  stateOf(deviceId: string): (typeof TARGET_STATES)[number] | undefined {
     const index = this.#index.get(deviceId);
     return index === undefined ? undefined : TARGET_STATES[this.#states[index] ?? WAITING];
   }
@@ -148,7 +217,7 @@ export class RunProgress {
   }
 }
 
-function stateAfter(result: Exclude<TaskResult, { kind: "ignored" }>): number {
+function stateAfter(result: ValidResult): number {
   if (result.kind === "accepted") return RELEASED;
   if (result.isLate) return LATE;
   return result.kind === "succeeded" ? SUCCEEDED : FAILED;

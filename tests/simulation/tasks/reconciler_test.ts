@@ -1,17 +1,15 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
-import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetCache } from "../../../operator/devices/fleet_cache.ts";
-import { WriteThrottle } from "../../../operator/runtime/status_write.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { EndedRuns } from "../../../operator/tasks/ended_runs.ts";
-import { IntentIndex } from "../../../operator/tasks/intent_index.ts";
-import { RunView } from "../../../operator/tasks/run_view.ts";
-import type { TaskContext } from "../../../operator/tasks/task_context.ts";
-import { TaskRunReconciler } from "../../../operator/tasks/task_run_reconciler.ts";
-import { StoredTaskWrites } from "../../../operator/tasks/task_writes.ts";
+import { planDocuments } from "../../../fleet/tasks/plan.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { FleetCache } from "../../../operator/devices/fleet_cache.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
+import type { TaskContext } from "../../../operator/tasks/context.ts";
+import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";
 import { RUN_ID, runSpec, taskRun } from "../../fakes/task_samples.ts";
@@ -28,25 +26,22 @@ async function world() {
   const store = new EmbeddedStore(await bucket(BUCKETS.resources), { nowMs: () => clock.nowMs() });
   const context: TaskContext = {
     fleet: new FleetCache(),
-    runs: new RunView(),
-    intents: new IntentIndex({ onIntent: () => {}, share: (id) => id, log: silentLogger }),
+    runs: new RunCache(),
+    intents: new IntentCache(),
     store,
     bucket,
-    writes: new StoredTaskWrites(store, bucket),
     groups: deviceSpecGroups,
     time: clock,
     clock,
     log: silentLogger,
     retry: { minMs: 1, maxMs: 1 },
     settleMs: SETTLE_MS,
-    look: () => {},
+    statusWriteIntervalMs: 0,
+    enqueue: () => {},
   };
-  const ending = new AbortController();
-  const ended = new EndedRuns(context, new WriteThrottle(0, clock), ending.signal);
-  const reconciler = new TaskRunReconciler(context, new WriteThrottle(0, clock), ended, ending.signal);
+  const reconciler = new RunReconciler(context);
   const close = async () => {
-    ending.abort();
-    await Promise.all([reconciler.close(), ended.close()]);
+    await reconciler.close();
     await bus.close();
   };
   return { bucket, clock, close, context, reconciler, store };
@@ -60,7 +55,7 @@ Deno.test("deleted run: a lost race does not bring it back from a replica that l
   runs.put(created.resource);
   await store.delete("TaskRun", "upgrade");
   store.get = (_kind, name) => {
-    runs.takeEvent({ kind: "delete", name });
+    runs.delete(name, "deleted");
     return Promise.resolve(created.resource as never);
   };
   await reconciler.reconcile(uid);
@@ -88,8 +83,8 @@ for (
     await (await bucket(BUCKETS.taskPlan)).put(runKey(RUN_ID), new TextEncoder().encode(text));
     const key = systemUpgradeKey("d1", RUN_ID);
     const revision = await (await bucket(BUCKETS.systemUpgradeIntent)).put(key, new Uint8Array());
-    intents.put(RUN_ID, "d1", { revision, receivedAtMs: clock.nowMs() });
-    runs.takeEvent({ kind: "malformed", name: unreadable, problem: "x" });
+    intents.put(systemUpgrade, { runId: RUN_ID, deviceId: "d1" }, { revision, receivedAtMs: clock.nowMs() });
+    runs.putMalformed(unreadable);
     assertEquals(await reconciler.reconcile(RUN_ID), SETTLE_MS);
     await clock.advance(SETTLE_MS);
     await reconciler.reconcile(RUN_ID);
@@ -97,3 +92,26 @@ for (
     await close();
   });
 }
+
+Deno.test("running run: keeps its phase and counts while a restarted operator cannot read its plan", async () => {
+  const { close, context, store } = await world();
+  const created = await store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
+  assert(created.ok);
+  const { resourceVersion, uid } = created.resource.metadata;
+  const status = {
+    phase: "Running",
+    targets: 3,
+    canaries: 0,
+    released: 3,
+    succeeded: 1,
+    failed: 0,
+    incapable: 0,
+  } as const;
+  const running = await store.replaceStatus("TaskRun", "upgrade", status, resourceVersion);
+  assert(running.ok);
+  context.runs.put(running.resource);
+  const bucket = () => Promise.reject(new FleetError("timed out", { code: "E_BUS_TIMEOUT", retry: "transient" }));
+  await assertRejects(() => new RunReconciler({ ...context, bucket }).reconcile(uid), FleetError, "timed out");
+  assertEquals((await store.get("TaskRun", "upgrade"))?.status, status);
+  await close();
+});

@@ -1,0 +1,61 @@
+/**
+ * What a run does on a device. Planning, canaries, release and history are the same for every workload, and reach it only
+ * through {@link TaskWorkload}.
+ *
+ * @module
+ */
+import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
+import type { TaskPlanManifest, TaskRunSpec } from "../../contracts/task_run.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+
+// Every workload keys its intents and statuses the way the first one does: `<device>.<run>`.
+export { splitSystemUpgradeKey as splitAttemptKey, systemUpgradeKey as attemptKey } from "../../contracts/buckets.ts";
+
+export interface AttemptKey {
+  readonly deviceId: string;
+  readonly runId: string;
+}
+
+/** What a device's status means for its run. */
+export type TaskResult =
+  /** The status is malformed or belongs to another attempt. */
+  | { readonly kind: "ignored"; readonly problem: string }
+  /** The device is working on the attempt, so its intent must stay. */
+  | { readonly kind: "accepted" }
+  | { readonly kind: "succeeded"; readonly isLate: boolean }
+  | { readonly kind: "failed"; readonly isLate: boolean; readonly error: string };
+
+export interface TaskWorkload<Status = unknown> {
+  /** The member of a run's spec that selects this workload. */
+  readonly specMember: keyof TaskRunSpec;
+  /** What an updater must report for its device to be a target. Also the plan's `operation`. */
+  readonly capability: string;
+  /** Neither bucket may be shared with another workload. */
+  readonly intentBucket: BucketName;
+  readonly statusBucket: BucketName;
+  /** The intent bucket's maximum age. */
+  readonly intentMaxAgeMs: number;
+  readonly status: Decoder<Status>;
+  /** A device's intent. It must be deterministic, so that every operator writes a document with the same digest. */
+  attempt(manifest: TaskPlanManifest, deviceId: string): unknown;
+  judge(status: Status, key: AttemptKey, isLate: boolean): TaskResult;
+}
+
+/**
+ * Decodes and judges an entry of the status bucket.
+ *
+ * @param lateFromMs A result that the broker received at or after this time is late
+ */
+export function readResult(workload: TaskWorkload, entry: BusEntry, key: AttemptKey, lateFromMs: number): TaskResult {
+  try {
+    const status = decodeBytes(workload.status, entry.value, documentMaxBytes(workload.statusBucket));
+    return workload.judge(status, key, entry.receivedAtMs >= lateFromMs);
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return { kind: "ignored", problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) };
+  }
+}

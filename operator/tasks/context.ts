@@ -1,0 +1,42 @@
+import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { InformerOptions } from "../../lib/informer.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
+import type { GroupSource } from "../devices/group_source.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { IntentCache, RunCache } from "./caches.ts";
+
+/** Shared by everything in this folder. */
+export interface TaskContext extends InformerOptions {
+  readonly fleet: FleetCache;
+  readonly runs: RunCache;
+  readonly intents: IntentCache;
+  readonly store: ResourceStore;
+  readonly bucket: (name: BucketName) => Promise<KvBucket>;
+  readonly groups: GroupSource;
+  /** The broker's clock. */
+  readonly time: Pick<WatchedTime, "nowMs">;
+  /** The shortest interval between two writes of a run's status, or of its history record. */
+  readonly statusWriteIntervalMs: number;
+  /** How long to wait for a missing run, plan or capability, which may merely be late. */
+  readonly settleMs: number;
+  readonly enqueue: (runId: string) => void;
+}
+
+/** Like {@link loadPlan}, but reuses the device cache's id strings, so that a plan does not hold a second copy of each. */
+export async function readPlan(
+  { bucket, fleet }: Pick<TaskContext, "bucket" | "fleet">,
+  runId: string,
+): Promise<TaskPlan | null> {
+  return await loadPlan(await bucket(BUCKETS.taskPlan), runId, (id) => fleet.device(id)?.id ?? id);
+}
+
+/** When to reconcile a run again if no event comes first, in ms from now; null for never. */
+export type RequeueMs = number | null;
+
+export function soonest(...delays: readonly RequeueMs[]): RequeueMs {
+  const finite = delays.filter((delayMs) => delayMs !== null);
+  return finite.length === 0 ? null : Math.min(...finite);
+}

@@ -1,0 +1,116 @@
+/**
+ * Writes each finished run's record to `task-history`, and updates it when late results arrive. Among several operators,
+ * the one that has seen more late results wins.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
+import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord } from "../../fleet/tasks/history.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
+import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
+import { RunProgress, RunResults } from "./progress.ts";
+
+export class RunHistory {
+  readonly #context: TaskContext;
+  /** Late results can arrive in bursts. */
+  readonly #throttle: WriteThrottle;
+  /** The late counts last written for each run. */
+  readonly #written = new Map<string, string>();
+
+  constructor(context: TaskContext) {
+    this.#context = context;
+    this.#throttle = new WriteThrottle(context.statusWriteIntervalMs, context.clock);
+  }
+
+  async has(runId: string): Promise<boolean> {
+    return await this.#read(runId) !== null;
+  }
+
+  forget(runId: string): void {
+    this.#written.delete(runId);
+  }
+
+  /** @returns null once the stored record is up to date */
+  async write(record: TaskHistoryRecord): Promise<RequeueMs> {
+    const { lateFailed, lateSucceeded, runId } = record;
+    const late = `${lateSucceeded} ${lateFailed}`;
+    if (this.#written.get(runId) === late) return null;
+    const waitMs = this.#throttle.waitMs(runId);
+    if (waitMs > 0) return waitMs;
+    this.#throttle.mark(runId);
+    if (!await this.#replace(record)) return LOST_RACE_PAUSE_MS;
+    this.#written.set(runId, late);
+    return null;
+  }
+
+  /**
+   * Reconstructs the record of a run that is no longer in the store. Call it before withdrawing intents, which it counts.
+   *
+   * @returns null when nothing is known about the run, or its stored record is malformed
+   */
+  async ofGoneRun(runId: string): Promise<TaskHistoryRecord | null> {
+    const stored = await this.#read(runId);
+    if (stored !== null) return stored.record;
+    const run = this.#context.runs.goneRun(runId);
+    const ended = run === undefined ? null : historyRecord(run);
+    if (ended !== null) return ended;
+    const deletedAtMs = this.#context.time.nowMs();
+    try {
+      const plan = await readPlan(this.#context, runId);
+      if (plan !== null) return await this.#count(plan, deletedAtMs);
+    } catch (error) {
+      if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
+    }
+    return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
+  }
+
+  async #count(plan: TaskPlan, deletedAtMs: number): Promise<TaskHistoryRecord> {
+    const { expiresAt, runId, spec } = plan.manifest;
+    const progress = new RunProgress(plan);
+    for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
+    await new RunResults(this.#context, {
+      runId,
+      workload: workloadOf(spec),
+      lateFromMs: Math.min(deletedAtMs, Date.parse(expiresAt)),
+      onResult: (deviceId, result, receivedAtMs) => progress.take(deviceId, result, receivedAtMs),
+    }).list();
+    return deletedWhileRunning(plan.manifest, { deletedAtMs, ...progress.counts, lastError: progress.lastError });
+  }
+
+  /** @returns false after a conflict */
+  async #replace(record: TaskHistoryRecord): Promise<boolean> {
+    const { bucket, log } = this.#context;
+    const { runId } = record;
+    // Read first: a starting operator reconciles every ended run, and most already have their record.
+    const stored = await this.#read(runId);
+    if (stored?.record === null) {
+      log.state(`history ${runId}`, "the history record of a run is malformed", { uid: runId }, "warn");
+      return true;
+    }
+    if (stored !== null && !isNewerRecord(record, stored.record)) return true;
+    const bytes = new TextEncoder().encode(canonicalJson(record));
+    const written = await (await bucket(BUCKETS.taskHistory)).update(runKey(runId), bytes, stored?.revision ?? 0);
+    return written.ok || wasObserved(written);
+  }
+
+  /** `record` is null for a malformed document. */
+  async #read(runId: string): Promise<{ revision: number; record: TaskHistoryRecord | null } | null> {
+    const entry = await (await this.#context.bucket(BUCKETS.taskHistory)).get(runKey(runId));
+    if (entry === null) return null;
+    const { revision, value } = entry;
+    try {
+      return { revision, record: decodeBytes(taskHistoryRecord, value, documentMaxBytes(BUCKETS.taskHistory)) };
+    } catch (error) {
+      if (isFleetError(error, "E_DECODE")) return { revision, record: null };
+      throw error;
+    }
+  }
+}

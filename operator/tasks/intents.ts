@@ -1,0 +1,109 @@
+/**
+ * Writes and removes intents. Authorization is checked for a whole wave before its first intent, and again for each device
+ * just before its own.
+ *
+ * @module
+ */
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
+import type { Wave } from "../../fleet/tasks/run_state.ts";
+import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";
+import type { WriteResult } from "../../lib/bus/port.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import type { TaskContext } from "./context.ts";
+import { isAuthorizedNow, seemsAuthorized } from "./placement.ts";
+import type { RunProgress } from "./progress.ts";
+
+export interface ReleasedRun {
+  readonly plan: TaskPlan;
+  readonly progress: RunProgress;
+  /** The wave whose authorization has been checked as a whole. */
+  checkedWave: Wave | null;
+}
+
+type Released =
+  /** Intents were written; more may remain. */
+  | { readonly kind: "released" }
+  | { readonly kind: "revoked"; readonly deviceId: string }
+  /** The run has ended, is gone or has reached its deadline. */
+  | { readonly kind: "over" }
+  | { readonly kind: "observed" };
+
+type ReleaseContext = Pick<TaskContext, "bucket" | "fleet" | "groups" | "intents" | "runs" | "store" | "time">;
+
+/**
+ * Writes the next batch of a wave's intents.
+ *
+ * @throws {FleetError} when authorization is unknown or a write fails; it is safe to retry
+ */
+export async function releaseWave(
+  context: ReleaseContext,
+  run: TaskRun,
+  released: ReleasedRun,
+  wave: Wave,
+): Promise<Released> {
+  const { runs, store } = context;
+  if (released.checkedWave !== wave) {
+    const revoked = await firstRevoked(context, run, released.progress.unreleased(wave));
+    if (revoked !== null) return { kind: "revoked", deviceId: revoked };
+    released.checkedWave = wave;
+  }
+  // Bypass the cache: another operator may have ended the run.
+  const newest = await store.get("TaskRun", run.metadata.name);
+  if (newest !== null) runs.refresh(newest);
+  // A lagging replica may still hold a run whose deletion the informer has reported.
+  if (runs.isDeleted(run.metadata.uid)) return { kind: "over" };
+  const phase = newest?.metadata.uid === run.metadata.uid ? newest.status?.phase : undefined;
+  if (phase === undefined || isTerminalRun(phase)) return { kind: "over" };
+  const batch = released.progress.unreleased(wave).take(RELEASE_BATCH).toArray();
+  const results = await Promise.all(batch.map((id) => releaseOne(context, run, released, id)));
+  return results.find(({ kind }) => kind === "revoked") ?? results.find(({ kind }) => kind !== "released") ??
+    { kind: "released" };
+}
+
+async function firstRevoked(context: ReleaseContext, run: TaskRun, ids: Iterable<string>): Promise<string | null> {
+  const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
+  for (const id of ids) {
+    if (slice.isOver) await slice.renew();
+    // Ending a run is irreversible, so a cached "no" is confirmed first.
+    if (!await seemsAuthorized(context, run, id) && !await isAuthorizedNow(context, run, id)) return id;
+  }
+  return null;
+}
+
+async function releaseOne(
+  context: ReleaseContext,
+  run: TaskRun,
+  { plan: { manifest }, progress }: ReleasedRun,
+  deviceId: string,
+): Promise<Released> {
+  const { bucket, intents, time } = context;
+  const { expiresAt, runId } = manifest;
+  if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
+  if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
+  const workload = workloadOf(run.spec);
+  const attempt = new TextEncoder().encode(canonicalJson(workload.attempt(manifest, deviceId)));
+  // Revision 0 conflicts with any earlier intent, even a removed one. Either way the device has been released.
+  const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
+  if (wasObserved(written)) return { kind: "observed" };
+  if (written.ok) {
+    intents.put(workload, { deviceId, runId }, { revision: written.revision, receivedAtMs: time.nowMs() });
+  }
+  progress.release(deviceId);
+  return { kind: "released" };
+}
+
+/** Deletes the cached revision of an intent. A conflict needs no retry: the informer reports what replaced it. */
+export async function removeIntent({ bucket, intents }: ReleaseContext, attempt: AttemptKey): Promise<WriteResult> {
+  const { deviceId, runId } = attempt;
+  const workload = intents.workloadOf(runId);
+  const intent = intents.of(runId).get(deviceId);
+  if (workload === undefined || intent === undefined) return { ok: false };
+  const removed = await (await bucket(workload.intentBucket)).delete(attemptKey(deviceId, runId), intent.revision);
+  if (removed.ok) intents.remove(attempt);
+  return removed;
+}

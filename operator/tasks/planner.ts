@@ -1,0 +1,192 @@
+/**
+ * Freezes the targets of a run into a plan.
+ *
+ * Of two competing planners, the second adopts the first one's plan. A failing group source or an updater that has not
+ * reported yet is never mistaken for "no targets". Nothing is frozen after the deadline.
+ *
+ * @module
+ */
+import { BUCKETS, runKey } from "../../contracts/buckets.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { FLEET_SIZE_MAX, PLAN_CHUNKS_AT_ONCE, UPDATER_LOOK_MS } from "../../contracts/limits.ts";
+import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
+import { leftOutDocuments, type PlanChunkDocument, planDocuments, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
+import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
+import type { LeftOutDevice, RunTargets } from "../../fleet/tasks/targets.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
+import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
+
+type Planned =
+  | { readonly kind: "frozen"; readonly plan: TaskPlan }
+  | { readonly kind: "failed"; readonly reason: TaskRunReason; readonly error: string; readonly incapable: number }
+  /** These devices match, but their updaters have not reported their capabilities yet. */
+  | { readonly kind: "waiting"; readonly devices: readonly string[] }
+  | { readonly kind: "later"; readonly afterMs: RequeueMs };
+
+type PlannerContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
+
+/** Reasons for leaving a device out that waiting would not change. */
+const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["UpdaterTooOld", "SharedId"]);
+
+/** Finds or creates plans, and tracks by the monotonic clock how long each run has waited for one. */
+export class Planner {
+  readonly #context: TaskContext;
+  readonly #lostSinceMs = new Map<string, number>();
+  readonly #waiting = new Map<string, { readonly sinceMs: number; readonly devices: readonly string[] }>();
+
+  constructor(context: TaskContext) {
+    this.#context = context;
+  }
+
+  /** @throws {FleetError} when it must be retried */
+  async planOf(run: TaskRun): Promise<Planned> {
+    const runId = run.metadata.uid;
+    try {
+      const plan = await readPlan(this.#context, runId);
+      if (plan !== null) return { kind: "frozen", plan };
+    } catch (error) {
+      if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
+      return this.#lost(runId, error.message);
+    }
+    if (run.status?.phase === "Running") return this.#lost(runId, "Cannot read the frozen plan: its manifest is gone");
+    return await this.#create(run);
+  }
+
+  forget(runId: string): void {
+    this.#lostSinceMs.delete(runId);
+    this.#waiting.delete(runId);
+  }
+
+  async #create(run: TaskRun): Promise<Planned> {
+    const { clock, settleMs } = this.#context;
+    const nowMs = clock.monotonicMs();
+    const { devices = [], sinceMs = nowMs } = this.#waiting.get(run.metadata.uid) ?? {};
+    // A short run waits for at most a quarter of its time: the devices need the rest.
+    const mayWait = nowMs - sinceMs < Math.min(settleMs, run.spec.deadlineSeconds * 1_000 / 4);
+    if (mayWait && !devices.every((id) => hasReportedCapabilities(this.#context, id))) {
+      return { kind: "later", afterMs: UPDATER_LOOK_MS };
+    }
+    const planned = await planRun(this.#context, run, mayWait);
+    if (planned.kind === "waiting") this.#waiting.set(run.metadata.uid, { sinceMs, devices: planned.devices });
+    return planned;
+  }
+
+  /** Gives a lagging replica time to catch up before the plan is declared lost. */
+  #lost(runId: string, error: string): Planned {
+    const nowMs = this.#context.clock.monotonicMs();
+    const sinceMs = this.#lostSinceMs.get(runId) ?? nowMs;
+    this.#lostSinceMs.set(runId, sinceMs);
+    const afterMs = sinceMs + this.#context.settleMs - nowMs;
+    return afterMs > 0 ? { kind: "later", afterMs } : { kind: "failed", reason: "PlanLost", error, incapable: 0 };
+  }
+}
+
+/**
+ * Plans a run that has no plan.
+ *
+ * @param mayWait Whether to wait for updaters that have not reported yet, instead of leaving their devices out
+ * @throws {FleetError} when planning must be retried
+ */
+export async function planRun(context: PlannerContext, run: TaskRun, mayWait = false): Promise<Planned> {
+  const limits = { expiresAtMs: runDeadlineMs(run), targetsMax: FLEET_SIZE_MAX };
+  const decide = (found: Pick<PlanningFacts, "targets" | "lacksCanary" | "isUnsettled">) =>
+    decidePlanning({ nowMs: context.time.nowMs(), ...limits, ...found });
+  // A run past its deadline must fail even while gathering its targets keeps throwing.
+  const early = decide({ targets: null });
+  if (early.kind === "fail") return await fail(context, run, early.reason, []);
+  const targets = await gatherTargets(context, run);
+  const { canaries, leftOut, others } = targets;
+  const unknown = leftOut.filter(({ reason }) => !SETTLED_REASONS.has(reason)).map(({ id }) => id);
+  const decision = decide({
+    targets: canaries.length + others.length,
+    lacksCanary: leftOut.some(({ isCanary }) => isCanary),
+    isUnsettled: mayWait && unknown.length > 0,
+  });
+  if (decision.kind === "fail") return await fail(context, run, decision.reason, leftOut);
+  if (decision.kind === "retry") return { kind: "waiting", devices: unknown };
+  return await freeze(context, run, targets);
+}
+
+async function freeze(
+  context: PlannerContext,
+  run: TaskRun,
+  { canaries, leftOut, others }: RunTargets,
+): Promise<Planned> {
+  const { bucket, log, time } = context;
+  const { creationTimestamp, name, uid: runId } = run.metadata;
+  const nonce = crypto.randomUUID();
+  const { chunks, manifest } = planDocuments({
+    run,
+    nonce,
+    targets: { canaries, others, incapable: leftOut.length },
+    // Never before the run's creation, even if clocks disagree: an attempt may not span more than a week.
+    createdAtMs: Math.max(time.nowMs(), Date.parse(creationTimestamp)),
+    expiresAtMs: runDeadlineMs(run),
+  });
+  const plans = await bucket(BUCKETS.taskPlan);
+  await putAll(plans, [...chunks, ...leftOutDocuments({ runId, nonce, isPlanned: true }, leftOut)]);
+  // Revision 0 rather than create(), which would also succeed over a deleted manifest.
+  const written = await plans.update(runKey(runId), new TextEncoder().encode(canonicalJson(manifest)), 0);
+  if (wasObserved(written)) return { kind: "later", afterMs: null };
+  if (written.ok) {
+    const counts = { targets: manifest.targets, canaries: manifest.canaries, leftOut: leftOut.length };
+    log.info("plan frozen", { run: name, uid: runId, ...counts });
+    return { kind: "frozen", plan: { manifest, canaries, others } };
+  }
+  const plan = await readPlan(context, runId);
+  if (plan !== null) return { kind: "frozen", plan };
+  // Another planner won, but its plan has not reached this replica.
+  throw new FleetError(`Cannot read the plan of ${name} yet`, {
+    code: "E_TASK_PLAN_UNSETTLED",
+    retry: "transient",
+    failureClass: "environment",
+  });
+}
+
+async function fail(
+  { bucket }: PlannerContext,
+  run: TaskRun,
+  reason: TaskRunReason,
+  leftOut: readonly LeftOutDevice[],
+): Promise<Planned> {
+  if (leftOut.length > 0) {
+    // The list is stored before the status that counts it, and its entry point last.
+    const list = leftOutDocuments({ runId: run.metadata.uid, nonce: crypto.randomUUID(), isPlanned: false }, leftOut);
+    const plans = await bucket(BUCKETS.taskPlan);
+    await putAll(plans, list.slice(0, -1));
+    await putAll(plans, list.slice(-1));
+  }
+  return { kind: "failed", reason, error: failureText(run, reason, leftOut), incapable: leftOut.length };
+}
+
+/** Needs no compare-and-set: the nonce keeps the documents of different planners apart. */
+async function putAll(plans: KvBucket, documents: readonly PlanChunkDocument[]): Promise<void> {
+  for (let from = 0; from < documents.length; from += PLAN_CHUNKS_AT_ONCE) {
+    const batch = documents.slice(from, from + PLAN_CHUNKS_AT_ONCE);
+    await Promise.all(batch.map(({ bytes, key }) => plans.put(key, bytes)));
+  }
+}
+
+function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: readonly LeftOutDevice[]): string {
+  const listed = (devices: readonly LeftOutDevice[]) => someNames(devices.map(({ id, reason }) => `${id} (${reason})`));
+  switch (reason) {
+    case "DeadlineExceeded": {
+      const cause = status?.lastError === undefined ? "" : `: ${status.lastError}`;
+      return `the deadline passed before the plan could be made${cause}`;
+    }
+    case "TooManyTargets":
+      return `more than ${FLEET_SIZE_MAX} devices match`;
+    case "CanaryIncapable":
+      return `canaries that cannot be upgraded: ${listed(leftOut.filter(({ isCanary }) => isCanary))}`;
+    default:
+      if (spec.targetSelector.matchExpressions !== undefined) {
+        return "targetSelector.matchExpressions is not supported, so no device matches";
+      }
+      return `no authorized device with the capability ${workloadOf(spec).capability} matches` +
+        (leftOut.length === 0 ? "" : `; left out: ${listed(leftOut)}`);
+  }
+}

@@ -1,0 +1,292 @@
+/**
+ * Takes a run from planning to its end. The decisions are pure functions in `fleet/tasks/run_state.ts`.
+ *
+ * Every write is a compare-and-set or idempotent, so any number of operators may run and any may be killed between two
+ * writes. Intents are written only while the stored phase is `Running`. A terminal phase is never overwritten.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { DEADLINE_SETTLE_MS, LOST_RACE_PAUSE_MS, UPDATER_LOOK_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
+import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
+import type { StoreWrite } from "../../fleet/stores/port.ts";
+import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { workloadOf } from "../../fleet/tasks/registry.ts";
+import {
+  decideRun,
+  isTimeout,
+  nextRunStatus,
+  runDeadlineMs,
+  runningReason,
+  type RunStatusFacts,
+  someNames,
+  type Wave,
+  type WaveCounts,
+} from "../../fleet/tasks/run_state.ts";
+import type { AttemptKey } from "../../fleet/tasks/workload.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { writeStatus, WriteThrottle } from "../runtime/status_write.ts";
+import { type RequeueMs, soonest, type TaskContext } from "./context.ts";
+import { EndedRuns } from "./ended_runs.ts";
+import { type ReleasedRun, releaseWave, removeIntent } from "./intents.ts";
+import { GROUPS_UNKNOWN } from "./placement.ts";
+import { Planner } from "./planner.ts";
+import { RunProgress, RunResults } from "./progress.ts";
+
+interface ActiveRun extends ReleasedRun {
+  readonly expiresAtMs: number;
+  readonly results: RunResults;
+  /** Devices that have finished and may still have an intent. */
+  readonly finished: Set<string>;
+}
+
+type StatusChange = Pick<RunStatusFacts, "phase" | "reason"> & Partial<RunStatusFacts>;
+
+export class RunReconciler {
+  readonly #context: TaskContext;
+  readonly #throttle: WriteThrottle;
+  readonly #planner: Planner;
+  readonly #active = new Map<string, ActiveRun>();
+  readonly #ended: EndedRuns;
+
+  constructor(context: TaskContext) {
+    this.#context = context;
+    this.#throttle = new WriteThrottle(context.statusWriteIntervalMs, context.clock);
+    this.#planner = new Planner(context);
+    this.#ended = new EndedRuns(context);
+  }
+
+  /** @returns how soon to reconcile the intent's run, in ms */
+  onIntent(attempt: AttemptKey): number {
+    const { deviceId, runId } = attempt;
+    this.#ended.onIntent(attempt);
+    const active = this.#active.get(runId);
+    if (active === undefined) return 0;
+    active.progress.release(deviceId);
+    if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
+    // Coalesces the echoes of this operator's own writes.
+    return LOST_RACE_PAUSE_MS;
+  }
+
+  /** A plan may be the only trace of a run that was deleted while no operator was running. */
+  onPlan(runId: string): void {
+    if (this.#context.runs.run(runId) !== undefined) return;
+    this.#ended.onOrphanedPlan(runId);
+    this.#context.enqueue(runId);
+  }
+
+  /** @throws {FleetError} when it must be retried */
+  async reconcile(runId: string): Promise<RequeueMs> {
+    const run = this.#context.runs.run(runId);
+    if (run === undefined || isTerminalRun(run.status?.phase ?? "Planning")) {
+      await this.#deactivate(runId);
+      return run === undefined ? await this.#ended.cleanUpMissing(runId) : await this.#ended.cleanUp(run);
+    }
+    const active = this.#active.get(runId);
+    return active === undefined ? await this.#plan(run) : await this.#advance(run, active);
+  }
+
+  /** Stops watching for results. Call it after the last reconcile has finished. */
+  async close(): Promise<void> {
+    await Promise.all([...this.#active.keys()].map((runId) => this.#deactivate(runId)));
+    await this.#ended.close();
+  }
+
+  async #plan(run: TaskRun): Promise<RequeueMs> {
+    let planned;
+    try {
+      planned = await this.#planner.planOf(run);
+    } catch (error) {
+      const reason = isFleetError(error, GROUPS_UNKNOWN) ? "WaitingForGroups" : "PlanNotWritten";
+      if (isFleetError(error)) await this.#reportPlanning(run, { reason, lastError: errorText(error) });
+      throw error;
+    }
+    switch (planned.kind) {
+      case "frozen":
+        return await this.#activate(run, planned.plan);
+      case "later":
+        return planned.afterMs;
+      case "waiting": {
+        const waitsFor = `waiting for updaters to report their capabilities: ${someNames(planned.devices)}`;
+        await this.#reportPlanning(run, { reason: "WaitingForUpdaters", waitsFor });
+        return UPDATER_LOOK_MS;
+      }
+      case "failed": {
+        const { error, incapable, reason } = planned;
+        return await this.#end(run, { phase: "Failed", reason, lastError: error, incapable });
+      }
+    }
+  }
+
+  /** Stores `Running` and starts watching for results. Their informer enqueues the run once it has synced. */
+  async #activate(run: TaskRun, plan: TaskPlan): Promise<RequeueMs> {
+    const { manifest } = plan;
+    const runId = run.metadata.uid;
+    this.#planner.forget(runId);
+    const progress = new RunProgress(plan);
+    if (run.status?.phase !== "Running") {
+      const { canaries, others } = progress.counts;
+      const reason = runningReason(canaries, others);
+      const written = await this.#writeNow(run, { phase: "Running", reason, manifest, canaries, others });
+      if (!written.ok && !wasObserved(written)) return LOST_RACE_PAUSE_MS;
+    }
+    for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
+    const finished = new Set<string>();
+    const expiresAtMs = Date.parse(manifest.expiresAt);
+    const results = new RunResults(this.#context, {
+      runId,
+      workload: workloadOf(run.spec),
+      lateFromMs: expiresAtMs,
+      onResult: (deviceId, result, receivedAtMs) => {
+        progress.take(deviceId, result, receivedAtMs);
+        if (progress.hasEnded(deviceId)) finished.add(deviceId);
+      },
+    });
+    results.watch();
+    this.#active.set(runId, { plan, expiresAtMs, progress, results, finished, checkedWave: null });
+    return null;
+  }
+
+  async #deactivate(runId: string): Promise<void> {
+    this.#planner.forget(runId);
+    const active = this.#active.get(runId);
+    this.#active.delete(runId);
+    await active?.results.stop();
+  }
+
+  async #advance(run: TaskRun, active: ActiveRun): Promise<RequeueMs> {
+    const { time } = this.#context;
+    const { expiresAtMs, progress, results } = active;
+    // An unread result would look like a device that has not finished.
+    if (!results.hasSynced) return null;
+    const removeMs = await this.#removeFinishedIntents(run.metadata.uid, active);
+    const decide = () => decideRun({ nowMs: time.nowMs(), expiresAtMs, ...progress.counts });
+    let decision = decide();
+    if (decision.kind === "fail" && isTimeout(decision.reason)) {
+      const waitMs = expiresAtMs + DEADLINE_SETTLE_MS - time.nowMs();
+      if (waitMs > 0) return soonest(await this.#reportRunning(run, active), waitMs, removeMs);
+      // Everything the broker received in time counts, even if the watch lags.
+      await results.list();
+      decision = decide();
+    }
+    switch (decision.kind) {
+      case "complete":
+        return await this.#end(run, { phase: "Complete", reason: "AllSucceeded" });
+      case "fail": {
+        const { reason } = decision;
+        return await this.#end(run, { phase: "Failed", reason, lastError: failureText(reason, progress) });
+      }
+      case "release":
+        return soonest(await this.#release(run, active, decision.wave), removeMs);
+      case "wait":
+        return soonest(await this.#reportRunning(run, active), Math.max(0, decision.untilMs - time.nowMs()), removeMs);
+    }
+  }
+
+  async #release(run: TaskRun, active: ActiveRun, wave: Wave): Promise<RequeueMs> {
+    let released;
+    try {
+      released = await releaseWave(this.#context, run, active, wave);
+    } catch (error) {
+      if (isFleetError(error, GROUPS_UNKNOWN)) await this.#reportRunning(run, active, errorText(error));
+      throw error;
+    }
+    switch (released.kind) {
+      case "revoked": {
+        const lastError = `${released.deviceId}: lost its authorization before its release`;
+        return await this.#end(run, { phase: "Failed", reason: "TargetRevoked", lastError });
+      }
+      case "observed":
+        return null;
+      case "over":
+        return LOST_RACE_PAUSE_MS;
+      case "released":
+        await this.#reportRunning(run, active);
+        return 0;
+    }
+  }
+
+  async #removeFinishedIntents(runId: string, { finished }: ActiveRun): Promise<RequeueMs> {
+    const batch = finished.values().take(WITHDRAW_BATCH).toArray();
+    await Promise.all(batch.map(async (deviceId) => {
+      await removeIntent(this.#context, { deviceId, runId });
+      finished.delete(deviceId);
+    }));
+    return finished.size > 0 ? 0 : null;
+  }
+
+  /** Reports what is holding up planning, on a best-effort basis: the cause may be an unreachable broker. */
+  async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
+    // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
+    if (run.status?.phase === "Running" || this.#throttle.waitMs(run.metadata.uid) > 0) return;
+    this.#throttle.mark(run.metadata.uid);
+    await this.#writeNow(run, { phase: "Planning", ...why }).catch(() => null);
+  }
+
+  /** Writes the counts if they changed, subject to the throttle. */
+  async #reportRunning(run: TaskRun, { progress }: ActiveRun, lastError = progress.lastError): Promise<RequeueMs> {
+    const { runs, store } = this.#context;
+    const { canaries, others } = progress.counts;
+    const next = this.#status(run, { phase: "Running", reason: runningReason(canaries, others), lastError });
+    return await writeStatus<"TaskRun">({
+      name: run.metadata.uid,
+      stored: run.status,
+      next,
+      throttle: this.#throttle,
+      write: () => store.replaceStatus("TaskRun", run.metadata.name, next, run.metadata.resourceVersion),
+      onWritten: (written) => runs.refresh(written),
+    });
+  }
+
+  async #end(run: TaskRun, end: StatusChange): Promise<RequeueMs> {
+    const written = await this.#writeNow(run, end);
+    if (!written.ok) return wasObserved(written) ? null : LOST_RACE_PAUSE_MS;
+    const { name, uid } = run.metadata;
+    this.#context.log.info("run ended", { run: name, uid, phase: end.phase, reason: end.reason, error: end.lastError });
+    return 0;
+  }
+
+  /** Writes a status regardless of the throttle, and caches whichever version won. */
+  async #writeNow(run: TaskRun, change: StatusChange): Promise<StoreWrite<"TaskRun">> {
+    const { runs, store } = this.#context;
+    const { name, resourceVersion } = run.metadata;
+    const written = await store.replaceStatus("TaskRun", name, this.#status(run, change), resourceVersion);
+    const newest = written.ok ? written.resource : await store.get("TaskRun", name);
+    if (newest !== null) runs.refresh(newest);
+    return written;
+  }
+
+  #status(run: TaskRun, change: StatusChange): TaskRunStatus {
+    const { plan, progress } = this.#active.get(run.metadata.uid) ?? {};
+    return nextRunStatus(run.status, {
+      // The broker's clock is only an estimate here, and the result that ends a run must not appear to be late.
+      nowMs: Math.max(this.#context.time.nowMs(), (progress?.lastResultMs ?? 0) + 1),
+      generation: run.metadata.generation,
+      spec: run.spec,
+      expiresAtMs: runDeadlineMs(run),
+      manifest: plan?.manifest,
+      ...(progress?.counts ?? storedCounts(run)),
+      ...change,
+    });
+  }
+}
+
+function failureText(reason: TaskRunReason, progress: RunProgress): string | undefined {
+  const { counts: { canaries, others }, lastError } = progress;
+  if (reason === "CanaryTimedOut") {
+    const missing = progress.missingCanaries;
+    return `${missing.length} of ${canaries.targets} canaries had not succeeded by the deadline: ${someNames(missing)}`;
+  }
+  if (reason !== "DeadlineExceeded" || lastError !== undefined) return lastError;
+  const targets = canaries.targets + others.targets;
+  return `${targets - canaries.succeeded - others.succeeded} of ${targets} targets were late or missing`;
+}
+
+/** The counts of a run without a plan: zero before planning, and the last ones written if the plan was lost. */
+function storedCounts({ status }: TaskRun): Record<Wave, WaveCounts> {
+  const { canaries = 0, failed = 0, released = 0, succeeded = 0, targets = 0 } = status ?? {};
+  return {
+    canaries: { targets: canaries, released: 0, succeeded: 0, failed: 0 },
+    others: { targets: targets - canaries, released, succeeded, failed },
+  };
+}
