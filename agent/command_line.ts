@@ -7,7 +7,6 @@ import { parseArgs } from "node:util";
 import { managedPaths } from "../contracts/managed_paths.ts";
 import { usageError } from "../lib/program.ts";
 
-/** What a command line asks for. */
 export type Invocation =
   | { readonly kind: "run"; readonly configPath: string }
   | { readonly kind: "self-test"; readonly configPath: string }
@@ -16,32 +15,26 @@ export type Invocation =
 
 const DEFAULT_CONFIG_PATH = managedPaths().agentConfig;
 
-/** What `--help` prints. */
 export const HELP_TEXT = `usage: fleet-agent [--config FILE]
        fleet-agent --self-test [--config FILE]
 
-Runs the agent of one device: applies its desired state from NATS, and hands upgrade attempts to the updater.
+Runs a device's agent, which applies the desired state from NATS and forwards upgrade attempts to the updater.
 
-  --config FILE  the configuration (default ${DEFAULT_CONFIG_PATH})
-  --self-test    check everything that a start needs, print one JSON report, change nothing
+  --config FILE  configuration file (default ${DEFAULT_CONFIG_PATH})
+  --self-test    run the startup checks and print a JSON report, without changing anything
   --version      print the version
-  --help         print this text
+  --help         print this help
 
 exit codes:
-  0   drained after a signal; self-test passed
-  1   failed: wrong version for the running upgrade, or a self-test that did not pass
-  64  the command line is wrong
-  70  a defect of the program
-  75  something outside is not as needed: NATS not reached in its window, another agent runs, disk full
-  78  the configuration is wrong; every error is named
+  0   drained after a signal, or the self-test passed
+  1   wrong version for the upgrade in progress, or the self-test failed
+  64  invalid command line
+  70  internal error
+  75  temporary failure: NATS not reached in time, another agent is running, or the disk is full
+  78  invalid configuration; all errors are listed
 `;
 
-/**
- * Reads a command line.
- *
- * @param args Words after the program's name
- * @throws {FleetError} `E_USAGE`
- */
+/** @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): Invocation {
   let values: { config?: string | undefined; "self-test"?: boolean; version?: boolean; help?: boolean };
   try {

@@ -1,24 +1,10 @@
 /**
- * `agent.json`: the agent's configuration, strict and bounded, every error named at once (issue 3).
- *
- * ```json
- * {
- *   "deviceId": "device-1",
- *   "nats": {
- *     "servers": ["tls://nats.example:4222"],
- *     "user": "device-1",
- *     "passwordFile": "/etc/harmony-fleet/nats-password",
- *     "caFile": "/etc/harmony-fleet/ca.pem"
- *   }
- * }
- * ```
- *
- * Secrets stand in files of their own, which nobody but owner and group may open; the configuration itself must not be
- * writable for everybody. Neither a secret nor a login in a URL is ever taken from here or from the command line.
+ * `agent.json`, the agent's configuration; `docs/agent.md` describes each setting. Secrets live in separate files that
+ * only owner and group can open, never in the configuration, a URL or the command line.
  *
  * @module
  */
-import { type Decoded, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
+import { type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
 import {
   CONTAINER_LOG_MAX_BYTES,
@@ -47,19 +33,20 @@ import {
   WORKLOAD_RETRY_MIN_MS,
 } from "../contracts/limits.ts";
 import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
-import { type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
-import { boundsDecoder } from "../lib/config/bounds.ts";
+import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
+import { type Bounds, boundsDecoder } from "../lib/config/bounds.ts";
+import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
 const podman = object({
   enabled: flag,
-  /** Default the rootless socket of the agent's user: `/run/user/UID/podman/podman.sock`. */
+  /** Defaults to the rootless socket of the agent's user, `/run/user/UID/podman/podman.sock`. */
   socket: optional(absolutePath),
-  /** Bytes of each container's log, where Podman writes it to a file. Default {@link CONTAINER_LOG_MAX_BYTES}. */
+  /** Size limit of each container's log, if Podman logs to a file. */
   logMaxBytes: optional(integer(CONTAINER_LOG_MIN_BYTES)),
-  /** Logins of private registries, as `podman login --authfile` writes them. Read again for each image. */
+  /** Private registry logins, as written by `podman login --authfile`. */
   registryAuthFile: optional(absolutePath),
-  /** Fetched images that nothing uses any more and that stay. Default {@link UNUSED_IMAGES_KEPT}. */
+  /** How many pulled images to keep after they fall out of use. */
   unusedImages: optional(integer(0, FETCHED_IMAGES_MAX)),
 });
 
@@ -87,27 +74,23 @@ export const DEFAULT_BOUNDS = {
   containerProvenMs: CONTAINER_PROVEN_MS,
 };
 
-const bounds = boundsDecoder(DEFAULT_BOUNDS);
+export type AgentBounds = Bounds<typeof DEFAULT_BOUNDS>;
 
-/** Times of the agent; a configuration may lower them, for tests, and never raise them. */
-export type AgentBounds = Required<Decoded<typeof bounds>>;
+/** Backoff after a failed NATS operation. */
+export const NATS_RETRY = { minMs: NATS_RECONNECT_MIN_MS, maxMs: NATS_RECONNECT_MAX_MS };
 
 const agentConfigShape = object({
   deviceId,
   nats: natsSettings,
-  /** Prefix of all managed paths (DESIGN 5). Default none. */
   root: optional(absolutePath),
-  /** Default disabled: desired workloads are then answered with `PodmanDisabled`. */
+  /** Disabled by default; deployments then fail with `PodmanDisabled`. */
   podman: optional(podman),
-  /** Lowest level that is logged. Default `info`. */
   logLevel: optional(oneOf(LOG_LEVELS)),
-  /** Default {@link DEFAULT_BOUNDS}. */
-  bounds: optional(bounds),
+  bounds: optional(boundsDecoder(DEFAULT_BOUNDS)),
 });
 
-/** How the agent uses Podman. */
-export interface PodmanSettings {
-  /** Undefined for that of the agent's user. */
+interface PodmanSettings {
+  /** Undefined for the default socket of the agent's user. */
   readonly socket: string | undefined;
   readonly logMaxBytes: number;
   readonly registryAuthFile: string | undefined;
@@ -127,7 +110,7 @@ export interface AgentConfig {
   readonly bounds: AgentBounds;
 }
 
-/** Decodes `agent.json` and fills its defaults in. */
+/** Decodes `agent.json` and applies the defaults. */
 export const agentConfig: Decoder<AgentConfig> = refined(agentConfigShape, (value) => ({
   deviceId: value.deviceId,
   nats: value.nats,
@@ -144,3 +127,17 @@ export const agentConfig: Decoder<AgentConfig> = refined(agentConfigShape, (valu
   logLevel: value.logLevel ?? "info",
   bounds: { ...DEFAULT_BOUNDS, ...value.bounds },
 }));
+
+/**
+ * Loads the configuration and checks its secret files, so that a wrong mode gives a clear error at startup instead of a
+ * failed login later.
+ *
+ * @param onUnknown Receives a line per unknown setting. These are not errors: after a rollback, the older agent must
+ * accept a configuration written for the newer one
+ * @throws {ConfigError} with every problem; of class `environment` if a file is missing or unreadable
+ */
+export async function loadConfig(path: string, onUnknown: (line: string) => void): Promise<AgentConfig> {
+  const config = await readConfig(path, agentConfig, { onUnknown });
+  await requireSecrets(path, natsSecretFiles(config.nats));
+  return config;
+}

@@ -16,16 +16,15 @@ import { printableJsonLine } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { notifierFromEnvironment } from "../lib/systemd/notify.ts";
 import { exchange } from "../lib/unix_exchange.ts";
-import type { AgentPorts } from "./agent_ports.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
-import type { AgentConfig } from "./config.ts";
-import { type DeviceFacts, readDeviceFacts } from "./device_facts.ts";
-import { loadConfig } from "./load_config.ts";
+import { type AgentConfig, loadConfig } from "./config.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
 import type { ContainerEngine } from "./podman/port.ts";
+import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
 import { runAgent } from "./run_agent.ts";
-import { selfTestRun } from "./self_test_run.ts";
+import type { AgentPorts } from "./session.ts";
 import type { Connector } from "./startup/connect_nats.ts";
+import { selfTestRun } from "./startup/self_test_run.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { watchdogIntervalMs } from "./watchdog.ts";
 
@@ -65,7 +64,6 @@ function engineOf({ podman }: AgentConfig): ContainerEngine | null {
   return new PodmanEngine(podman.socket ?? `/run/user/${Deno.uid()}/podman/podman.sock`, podman);
 }
 
-/** Starts that the service manager has counted, where it tells. */
 function startsFrom(text: string | undefined): number | undefined {
   return text !== undefined && /^[1-9][0-9]{0,8}$/.test(text) ? Number(text) : undefined;
 }
@@ -75,7 +73,7 @@ async function print(text: string): Promise<void> {
   for (let written = 0; written < bytes.length;) written += await Deno.stdout.write(bytes.subarray(written));
 }
 
-/** A typo in the configuration must not pass unseen, though it keeps no agent from starting. */
+/** A typo in the configuration does not stop the agent, but must not go unnoticed. */
 function unknownTo(log: Logger): (line: string) => void {
   return (line) => log.warn("a part of the configuration is ignored", { problem: line });
 }
@@ -108,7 +106,7 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     if (error instanceof ConfigError) {
       for (const problem of error.problems) startLog.error("configuration problem", { problem });
       await notifier.notify({ status: formatReadinessStatus("config", error.message) });
-      // A secret that another service has yet to write says nothing about this program: the same start may succeed later.
+      // Another service may not have written the secret yet, so a later start can succeed.
       if (error.failureClass === "environment") return EXIT_CODES.environment;
     }
     throw error;

@@ -1,34 +1,29 @@
 /**
- * The life of an agent: lock, start, READY, loops, drain.
+ * The agent's lifecycle: lock, startup, READY, loops, drain.
  *
  * @module
  */
 import { errorText } from "../contracts/errors.ts";
 import { DRAIN_CLOSE_TIMEOUT_MS } from "../contracts/limits.ts";
+import { aborted } from "../lib/async.ts";
 import type { Bus } from "../lib/bus/port.ts";
 import { withDeadline } from "../lib/deadline.ts";
-import type { AgentPorts } from "./agent_ports.ts";
 import type { AgentConfig } from "./config.ts";
-import type { DeviceFacts } from "./device_facts.ts";
-import { writeLastDrain } from "./last_drain_file.ts";
-import type { Session } from "./session.ts";
-import { ReadinessReporter } from "./startup/readiness_reporter.ts";
-import { runStartup } from "./startup/run_startup.ts";
-import { StartupError, startupErrorOf } from "./startup/startup_error.ts";
-import { takeLock } from "./startup/take_lock.ts";
-import { drain } from "./upgrade/drain.ts";
+import { drain, writeLastDrain } from "./drain.ts";
+import type { DeviceFacts } from "./reporting/device_info.ts";
+import type { AgentPorts, Session } from "./session.ts";
+import { ReadinessReporter, StartupError, startupErrorOf } from "./startup/readiness.ts";
+import { runStartup, takeLock } from "./startup/run_startup.ts";
 import { feedWatchdog } from "./watchdog.ts";
 
-/** What an agent is made from. */
-export interface AgentOptions {
+interface AgentOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
-  /** Called at READY, for a reconciler that wants the gate, and for tests. */
   readonly onReady?: (session: Session) => void;
 }
 
-/** The loops of an agent. They run until they are told to end; a defect in one ends the agent. */
+/** The agent's background loops. An unexpected error in one of them stops the agent. */
 class Loops {
   readonly #ending = new AbortController();
   readonly #running: Promise<void>[] = [];
@@ -38,7 +33,7 @@ class Loops {
     this.#failure.promise.catch(() => {});
   }
 
-  /** Rejects when a loop ends by a defect. */
+  /** Rejects when a loop throws. */
   get failure(): Promise<never> {
     return this.#failure.promise;
   }
@@ -50,23 +45,19 @@ class Loops {
     this.#running.push(running);
   }
 
-  /** Tells all loops to end. */
   end(): void {
     this.#ending.abort();
   }
 
-  /** Resolves when they have. */
   async ended(): Promise<void> {
     await Promise.all(this.#running);
   }
 }
 
 /**
- * Runs the agent until the signal aborts.
+ * Runs the agent until the signal aborts. Before READY it then stops immediately; after READY it drains.
  *
- * @param options Configuration, device, ports
- * @param signal Asks it to end: before READY it ends at once, after it drains
- * @throws {StartupError} when it does not become READY; its class decides the exit code
+ * @throws {StartupError} if it does not become READY; the failure class determines the exit code
  */
 export async function runAgent(options: AgentOptions, signal: AbortSignal): Promise<void> {
   const { config, ports } = options;
@@ -97,7 +88,7 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
   }
 }
 
-/** Leaves the failure of a step as the last words to the service manager, and in NATS where that can be reached. */
+/** Reports a failed startup step to the service manager and, if connected, to NATS. */
 async function failed(
   reporter: ReadinessReporter,
   signal: AbortSignal,
@@ -125,17 +116,17 @@ async function serve(
   session.gate.open();
   loops.start(() => session.readBinary());
   startLoops(ports, session, loops);
-  session.heartbeats.poke();
+  session.heartbeats.wake();
   log.info("ready", { deviceId: config.deviceId, version: facts.version });
   onReady?.(session);
-  const defect = await ending(signal, loops.failure, session.closed);
+  const defect: unknown = await Promise.race([aborted(signal), loops.failure, session.closed]).catch((error) => error);
   loops.end();
   await drain({
     deviceId: config.deviceId,
     gate: session.gate,
     client: ports.client,
     bus: session.bus,
-    status: session.status,
+    status: session.agentUpgrades.status,
     record: (last) => writeLastDrain(ports.fileSystem, config.paths.lastDrain, last),
     notifier,
     mutationTimeoutMs: config.bounds.drainMutationTimeoutMs,
@@ -145,33 +136,13 @@ async function serve(
   if (defect !== undefined) throw defect;
 }
 
-/** Waits for the end, and returns what was not asked for: a defect, or a connection that is no more. */
-async function ending(signal: AbortSignal, ...failures: Promise<never>[]): Promise<unknown> {
-  try {
-    return await Promise.race([aborted(signal), ...failures]);
-  } catch (error) {
-    return error;
-  }
-}
-
 function startLoops({ clock, log, notifier, watchdogMs }: AgentPorts, session: Session, loops: Loops): void {
-  const { board, desired, intents, progress, upgrades, workloads } = session;
-  loops.start((ending) => intents.run(ending));
-  loops.start((ending) => upgrades.run(ending));
-  loops.start((ending) => session.systemIntents.run(ending));
-  loops.start((ending) => session.systemUpgrades.run(ending));
-  loops.start((ending) => desired.run(ending));
-  loops.start((ending) => board.run(ending));
-  if (workloads !== null) loops.start((ending) => workloads.run(ending));
+  const { desired, progress, statuses, upgrades, workloads } = session;
+  for (const loop of [upgrades, desired, statuses, workloads]) {
+    if (loop !== null) loops.start((ending) => loop.run(ending));
+  }
   if (watchdogMs === null) return;
   loops.start((ending) => feedWatchdog({ intervalMs: watchdogMs, notifier, progress, clock, log }, ending));
-}
-
-function aborted(signal: AbortSignal): Promise<undefined> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve(undefined);
-    else signal.addEventListener("abort", () => resolve(undefined), { once: true });
-  });
 }
 
 async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefined): Promise<void> {
@@ -182,7 +153,7 @@ async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefi
       await bus?.close();
     }, { clock });
   } catch (error) {
-    // The process ends in a moment, and takes with it what did not end by itself.
+    // The process is about to exit, which closes whatever is left.
     log.warn("a connection could not be closed", { error: errorText(error) });
   }
 }

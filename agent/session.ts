@@ -1,46 +1,62 @@
 /**
- * Everything that an agent with a connection is made of, wired together.
+ * Wires together the parts of an agent that is connected to NATS.
  *
  * @module
  */
-import { agentUpgradeStatus } from "../contracts/agent_upgrade.ts";
-import { BUCKETS, deviceKey } from "../contracts/buckets.ts";
-import type { DeferredIntent } from "../contracts/device.ts";
+import { BUCKETS } from "../contracts/buckets.ts";
 import { errorText, FleetError } from "../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES, STATUS_MAX_BYTES, UNUSED_IMAGES_KEPT } from "../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES, UNUSED_IMAGES_KEPT } from "../contracts/limits.ts";
 import type { Bus, BusStatus } from "../lib/bus/port.ts";
+import type { Clock } from "../lib/deadline.ts";
+import type { FileSystem } from "../lib/durable/file_system.ts";
+import type { ProcessLock } from "../lib/durable/process_lock.ts";
+import type { Logger } from "../lib/log.ts";
 import { digestFile } from "../lib/sha256_stream.ts";
-import type { AgentPorts } from "./agent_ports.ts";
-import { Blockers } from "./blockers.ts";
+import type { Notifier } from "../lib/systemd/notify.ts";
 import type { AgentConfig } from "./config.ts";
-import type { LastDrain } from "./upgrade/last_drain.ts";
-import { credentialsExpireAt } from "./credential_expiry.ts";
-import { DesiredStateFollower } from "./desired_state_follower.ts";
-import type { DeviceFacts } from "./device_facts.ts";
-import { DeviceInfoPublisher } from "./device_info.ts";
-import { HeartbeatLoop } from "./heartbeat.ts";
-import { LoopProgress } from "./loop_progress.ts";
-import { MutationGate } from "./mutation_gate.ts";
-import { OutageReporter } from "./outage_reporter.ts";
-import { OwnDocument } from "./own_document.ts";
 import { exposedBinds } from "./podman/exposed_binds.ts";
-import type { AgentBuckets } from "./startup/open_buckets.ts";
-import type { ReadinessReporter } from "./startup/readiness_reporter.ts";
-import { InstallRoom } from "./upgrade/install_room.ts";
-import { IntentWatch } from "./upgrade/intent_watch.ts";
-import { SystemIntentWatch } from "./upgrade/system_intent_watch.ts";
-import { SystemUpgradeLoop } from "./upgrade/system_upgrade_loop.ts";
-import { StatusMirror } from "./upgrade/status_mirror.ts";
-import { UpdaterWatch } from "./upgrade/updater_watch.ts";
-import { UpgradeLoop } from "./upgrade/upgrade_loop.ts";
-import { diskProblem, freeBytes, gatherVitals } from "./vitals.ts";
-import { KeptWorkloadsFile } from "./workloads/kept_workloads_file.ts";
-import { StatusBoard } from "./workloads/status_board.ts";
-import { viewsWithoutEngine } from "./workloads/without_engine.ts";
+import type { ContainerEngine } from "./podman/port.ts";
+import { Blockers } from "./reporting/blockers.ts";
+import { type DeviceFacts, DeviceInfoPublisher } from "./reporting/device_info.ts";
+import { HeartbeatLoop } from "./reporting/heartbeat.ts";
+import { OutageReporter } from "./reporting/outage_reporter.ts";
+import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "./reporting/vitals.ts";
+import type { AgentBuckets, Connector } from "./startup/connect_nats.ts";
+import type { ReadinessReporter } from "./startup/readiness.ts";
+import type { LastDrain } from "./upgrade/agent_rules.ts";
+import { AgentUpgrades, InstallSpace } from "./upgrade/agent_upgrades.ts";
+import { IntentLoop } from "./upgrade/intent_loop.ts";
+import { SystemUpgrades } from "./upgrade/system_upgrades.ts";
+import { type UpdaterClient, UpdaterMonitor } from "./upgrade/updater_client.ts";
+import { LoopProgress } from "./watchdog.ts";
+import { viewsWithoutEngine } from "./workloads/deployment_view.ts";
+import { DesiredStateFollower } from "./workloads/desired_state_follower.ts";
+import { KeptWorkloadsFile } from "./workloads/kept_workloads.ts";
+import { MutationGate } from "./workloads/mutation_gate.ts";
+import { StatusPublisher } from "./workloads/status_publisher.ts";
 import { WorkloadLoop } from "./workloads/workload_loop.ts";
 
-/** What a session is made from. */
-export interface SessionOptions {
+/** The agent's connections to the outside: `main.ts` creates the real ones, tests pass fakes. */
+export interface AgentPorts {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly notifier: Notifier;
+  readonly connect: Connector;
+  readonly client: UpdaterClient;
+  /** Null when the agent manages no workloads. */
+  readonly engine: ContainerEngine | null;
+  /** Takes the single-agent lock without waiting; null if another process holds it. */
+  readonly lock: (path: string) => Promise<ProcessLock | null>;
+  readonly fileSystem: FileSystem;
+  /** Source of randomness in [0, 1). */
+  readonly random: () => number;
+  /** Null if the service manager has no watchdog for this process. */
+  readonly watchdogMs: number | null;
+  /** How often the agent has started since boot, if the service manager reports it. */
+  readonly restarts: number | undefined;
+}
+
+interface SessionOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
@@ -58,110 +74,83 @@ function givenUp(): FleetError {
   });
 }
 
-/** An agent with a connection. */
 export class Session {
   readonly bus: Bus;
   readonly gate = new MutationGate();
   readonly progress: LoopProgress;
-  readonly blockers: Blockers;
-  readonly status: OwnDocument<ReturnType<typeof agentUpgradeStatus>>;
-  readonly deviceInfo: DeviceInfoPublisher;
   readonly desired: DesiredStateFollower;
-  readonly updater: UpdaterWatch;
-  readonly mirror: StatusMirror;
-  readonly intents: IntentWatch;
-  readonly upgrades: UpgradeLoop;
-  readonly systemIntents: SystemIntentWatch;
-  readonly systemUpgrades: SystemUpgradeLoop;
+  readonly updater: UpdaterMonitor;
+  readonly agentUpgrades: AgentUpgrades;
+  readonly upgrades: IntentLoop;
   readonly heartbeats: HeartbeatLoop;
-  readonly board: StatusBoard;
+  readonly statuses: StatusPublisher;
   /** Null when the agent manages no workloads. */
   readonly workloads: WorkloadLoop | null;
   readonly #options: SessionOptions;
+  readonly #blockers = new Blockers(() => this.heartbeats.wake());
+  readonly #deviceInfo: DeviceInfoPublisher;
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
   #binarySha256: string | undefined;
 
   constructor(options: SessionOptions) {
-    const { bus, buckets, config, facts, lastDrain, ports } = options;
-    const { bounds, deviceId } = config;
+    const { bus, buckets, config: { bounds, deviceId, paths, root }, facts, lastDrain, ports } = options;
     const { client, clock, log } = ports;
+    const common = { deviceId, bus, blockers: this.#blockers, clock, log, rereadMs: bounds.statusRereadMs };
     this.#options = options;
+    this.bus = bus;
+    this.progress = new LoopProgress(clock, bounds.loopStallMs);
     this.#closed.promise.catch(() => {});
     this.#outage = new OutageReporter(log, (text) => {
       if (this.gate.isOpen) void ports.notifier.notify({ status: text });
     });
-    this.bus = bus;
-    this.progress = new LoopProgress(clock, bounds.loopStallMs);
-    this.blockers = new Blockers(() => this.heartbeats.poke());
-    const blockers = this.blockers;
-    this.status = new OwnDocument({
-      bucket: buckets.upgradeStatus,
-      key: deviceKey(deviceId),
-      decoder: agentUpgradeStatus,
-      maxBytes: STATUS_MAX_BYTES,
-      rereadMs: bounds.statusRereadMs,
-      clock,
-    });
-    const rereadMs = bounds.statusRereadMs;
-    this.deviceInfo = new DeviceInfoPublisher({
-      deviceId,
-      facts,
-      runsContainers: ports.engine !== null,
-      bucket: buckets.deviceInfo,
-      clock,
-      rereadMs,
-    });
+    const runsContainers = ports.engine !== null;
+    this.#deviceInfo = new DeviceInfoPublisher({ ...common, facts, runsContainers, bucket: buckets.deviceInfo });
+    this.heartbeats = this.#heartbeatLoop();
+
     this.desired = new DesiredStateFollower({
-      deviceId,
+      ...common,
       bucket: buckets.desiredState,
-      blockers,
-      clock,
-      log,
-      turned: () => this.progress.turned("desired-state"),
+      onProgress: () => this.progress.record("desired-state"),
       onChange: () => this.#desiredChanged(),
     });
-    this.board = new StatusBoard({
-      deviceId,
-      bus,
+    this.statuses = new StatusPublisher({
+      ...common,
       bind: () => bus.bucket(BUCKETS.deploymentStatus),
-      blockers,
-      rereadMs: bounds.statusRereadMs,
-      clock,
-      log,
-      turned: () => this.progress.turned("deployment-status"),
+      onProgress: () => this.progress.record("deployment-status"),
     });
     this.workloads = this.#workloadLoop();
-    this.updater = new UpdaterWatch({ client, clock, log, blockers, awayAfterMs: bounds.updaterAwayAfterMs });
-    this.mirror = new StatusMirror({ deviceId, status: this.status, lastDrain, blockers, clock, log });
-    const onChange = () => this.upgrades.poke();
-    this.intents = new IntentWatch({ deviceId, bucket: buckets.upgradeIntent, clock, log, onChange });
-    this.upgrades = this.#upgradeLoop();
-    this.systemIntents = new SystemIntentWatch({
-      deviceId,
-      bind: () => bus.bucket(BUCKETS.systemUpgradeIntent),
+
+    const upgrading = { ...common, bounds, client, wake: () => this.upgrades.wake() };
+    const space = new InstallSpace(ports.fileSystem, paths);
+    this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
+    this.agentUpgrades = new AgentUpgrades({ ...upgrading, facts, buckets, lastDrain, space });
+    const systemUpgrades = new SystemUpgrades({
+      ...upgrading,
+      heartbeats: this.heartbeats,
+      freeBytes: async () => ({ usr: await freeBytes(`${root}/usr`), var: await freeBytes(`${root}/var`) }),
+    });
+    this.upgrades = new IntentLoop({
+      reconcilers: [this.agentUpgrades, systemUpgrades],
+      updater: this.updater,
+      bounds,
       clock,
-      log,
-      onChange: () => this.systemUpgrades.poke(),
+      onChange: () => this.heartbeats.wake(),
+      onProgress: () => this.progress.record("upgrade"),
     });
-    this.systemUpgrades = this.#systemUpgradeLoop();
-    this.heartbeats = this.#heartbeatLoop();
   }
 
-  /** Publishes the device info as it should be now. @throws `E_BUS_*` */
+  /** @throws {FleetError} `E_BUS_*` */
   async publishInfo(): Promise<void> {
-    const { reporter } = this.#options;
-    const { step, blocked } = reporter.state;
-    const updater = this.updater.summary;
-    await this.deviceInfo.publish({
-      step,
-      blocked: blocked ?? this.blockers.text(),
+    await this.#deviceInfo.publish({
+      step: this.#options.reporter.state.step,
+      blocked: this.#blocked(),
       binarySha256: this.#binarySha256,
-      ...(updater === undefined ? {} : { updater }),
+      updater: this.updater.summary,
     });
   }
 
-  /** Reads the binary that the device runs, for its device info: a version alone does not say which bytes it has. */
+  /** Hashes the running binary for the device info: a version number alone does not identify a build. */
   async readBinary(): Promise<void> {
     const { config: { paths }, facts, ports: { fileSystem, log } } = this.#options;
     if (facts.form === "source") return;
@@ -169,31 +158,33 @@ export class Session {
       const digest = await digestFile(fileSystem, paths.agentLink, { maxBytes: ARTIFACT_MAX_BYTES });
       this.#binarySha256 = digest?.sha256;
     } catch (error) {
-      log.warn("the agent's binary cannot be read", { path: paths.agentLink, error: errorText(error) });
+      log.warn("cannot read the agent's binary", { path: paths.agentLink, error: errorText(error) });
     }
   }
 
-  /** Rejects when the client gives the connection up for good. */
+  /** Rejects when the NATS client closes the connection permanently. */
   get closed(): Promise<never> {
     return this.#closed.promise;
   }
 
-  /** The connection has changed: what was believed about the broker is looked at again. */
   onBusStatus(status: BusStatus): void {
     this.#outage.onStatus(status);
     if (status.kind === "closed") this.#closed.reject(givenUp());
     if (status.kind !== "connected") return;
-    this.status.forget();
-    this.deviceInfo.forget();
-    this.board.forget();
-    this.heartbeats.poke();
-    this.upgrades.poke();
-    this.systemUpgrades.forget();
+    // The broker may have lost our documents during the outage.
+    this.#deviceInfo.invalidate();
+    this.statuses.invalidate();
+    this.upgrades.invalidate();
+    this.heartbeats.wake();
+  }
+
+  #blocked(): string | undefined {
+    return this.#options.reporter.state.blocked ?? this.#blockers.text();
   }
 
   #desiredChanged(): void {
-    if (this.workloads === null) this.board.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
-    else this.workloads.poke();
+    if (this.workloads === null) this.statuses.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
+    else this.workloads.wake();
   }
 
   #workloadLoop(): WorkloadLoop | null {
@@ -207,76 +198,16 @@ export class Session {
       exposedBinds: exposedBinds(config),
       gate: this.gate,
       held: () => this.desired.held,
-      board: this.board,
-      blockers: this.blockers,
+      statuses: this.statuses,
+      blockers: this.#blockers,
       clock,
       log,
-      memory: { random, retryMinMs: bounds.workloadRetryMinMs, retryMaxMs: bounds.workloadRetryMaxMs },
+      backoff: { random, retryMinMs: bounds.workloadRetryMinMs, retryMaxMs: bounds.workloadRetryMaxMs },
       resyncMs: bounds.workloadResyncMs,
       kept: new KeptWorkloadsFile(fileSystem, paths.keptWorkloads, log),
       unusedImages: podman?.unusedImages ?? UNUSED_IMAGES_KEPT,
       provenMs: bounds.containerProvenMs,
-      turned: () => this.progress.turned("workloads"),
-    });
-  }
-
-  #announced = "";
-
-  /** Tells NATS soon when what a person would look for has changed. */
-  #announce(): void {
-    const text = JSON.stringify([this.#deferred(), this.updater.summary]);
-    if (text === this.#announced) return;
-    this.#announced = text;
-    this.heartbeats.poke();
-  }
-
-  /** The heartbeat has room for one intent that waits: the agent's own upgrade goes first. */
-  #deferred(): DeferredIntent | undefined {
-    return this.upgrades.deferred ?? this.systemUpgrades.deferred;
-  }
-
-  #systemUpgradeLoop(): SystemUpgradeLoop {
-    const { bus, config, ports } = this.#options;
-    const { bounds, deviceId, root } = config;
-    const { client, clock, log } = ports;
-    return new SystemUpgradeLoop({
-      deviceId,
-      bounds,
-      bus,
-      bind: () => bus.bucket(BUCKETS.systemUpgradeStatus),
-      client,
-      updater: this.updater,
-      intents: this.systemIntents,
-      heartbeatSince: (monotonicMs) => this.heartbeats.acknowledgedSince(monotonicMs),
-      pokeHeartbeat: () => this.heartbeats.poke(),
-      freeBytes: async () => ({ usr: await freeBytes(`${root}/usr`), var: await freeBytes(`${root}/var`) }),
-      clock,
-      log,
-      onChange: () => this.#announce(),
-      turned: () => this.progress.turned("system-upgrade"),
-    });
-  }
-
-  #upgradeLoop(): UpgradeLoop {
-    const { bus, config, facts, ports } = this.#options;
-    const { bounds, deviceId, paths } = config;
-    const { client, clock, fileSystem, log } = ports;
-    const room = new InstallRoom(fileSystem, paths);
-    return new UpgradeLoop({
-      deviceId,
-      facts,
-      bounds,
-      bus,
-      client,
-      updater: this.updater,
-      intents: this.intents,
-      mirror: this.mirror,
-      status: this.status,
-      freeBytes: (attempt) => room.freeFor(attempt),
-      clock,
-      log,
-      onChange: () => this.#announce(),
-      turned: () => this.progress.turned("upgrade"),
+      onProgress: () => this.progress.record("workloads"),
     });
   }
 
@@ -293,7 +224,7 @@ export class Session {
       intervalMs: bounds.heartbeatIntervalMs,
       random: ports.random,
       vitals: async () => {
-        this.blockers.set("disk", await diskProblem(ports.fileSystem, paths));
+        this.#blockers.set("disk", await diskProblem(ports.fileSystem, paths));
         return await gatherVitals({
           root,
           paths,
@@ -303,10 +234,10 @@ export class Session {
           loginInClear: bus.loginInClear,
         });
       },
-      deferred: () => this.#deferred(),
-      blocked: () => this.#options.reporter.state.blocked ?? this.blockers.text(),
+      deferred: () => this.upgrades.deferred,
+      blocked: () => this.#blocked(),
       publishInfo: () => this.publishInfo(),
-      turned: () => this.progress.turned("heartbeat"),
+      onProgress: () => this.progress.record("heartbeat"),
     });
   }
 }

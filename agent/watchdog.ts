@@ -1,18 +1,39 @@
 /**
- * Feeds the service manager's watchdog as long as every loop of the agent makes progress (`WatchdogSec=`, DESIGN 5).
+ * Feeds the service manager's watchdog (`WatchdogSec=`) only while every loop makes progress, so that a hung loop gets
+ * the agent restarted.
  *
  * @module
  */
+import { pause } from "../lib/async.ts";
 import type { Clock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Notifier } from "../lib/systemd/notify.ts";
-import type { LoopProgress } from "./loop_progress.ts";
+
+export class LoopProgress {
+  readonly #clock: Clock;
+  readonly #stallMs: number;
+  readonly #lastProgressMs = new Map<string, number>();
+
+  /** @param stallMs Time without progress after which a loop counts as stalled */
+  constructor(clock: Clock, stallMs: number) {
+    this.#clock = clock;
+    this.#stallMs = stallMs;
+  }
+
+  record(loop: string): void {
+    this.#lastProgressMs.set(loop, this.#clock.monotonicMs());
+  }
+
+  stalled(): string[] {
+    const nowMs = this.#clock.monotonicMs();
+    return [...this.#lastProgressMs].filter(([, atMs]) => nowMs - atMs > this.#stallMs).map(([loop]) => loop);
+  }
+}
 
 /**
- * The watchdog's interval in ms, or null when the service manager wants none of this process.
+ * The watchdog interval, or null if the watchdog is not enabled for this process.
  *
- * @param env Values of `WATCHDOG_USEC` and `WATCHDOG_PID` (sd_watchdog_enabled(3))
- * @param pid This process
+ * @param env `WATCHDOG_USEC` and `WATCHDOG_PID`; see sd_watchdog_enabled(3)
  */
 export function watchdogIntervalMs(
   env: { readonly usec?: string | undefined; readonly pid?: string | undefined },
@@ -23,8 +44,7 @@ export function watchdogIntervalMs(
   return Math.max(1, Math.floor(Number(env.usec) / 1_000));
 }
 
-/** What the watchdog works with. */
-export interface WatchdogOptions {
+interface WatchdogOptions {
   readonly intervalMs: number;
   readonly notifier: Pick<Notifier, "notify">;
   readonly progress: LoopProgress;
@@ -32,19 +52,13 @@ export interface WatchdogOptions {
   readonly log: Logger;
 }
 
-/**
- * Feeds the watchdog twice in each interval until the signal aborts, except while a loop is stalled: then the service
- * manager ends the process.
- *
- * @param options Interval, notifier, progress
- * @param signal Ends it
- */
+/** Feeds the watchdog twice per interval, except while a loop is stalled. */
 export async function feedWatchdog(options: WatchdogOptions, signal: AbortSignal): Promise<void> {
   const { intervalMs, notifier, progress, clock, log } = options;
   while (!signal.aborted) {
     const stalled = progress.stalled();
     if (stalled.length === 0) await notifier.notify({ watchdog: true });
     else log.state("watchdog", "a loop is stalled, the watchdog is not fed", { loops: stalled.join(", ") }, "error");
-    await clock.sleep(intervalMs / 2, signal).catch(() => {});
+    await pause(clock, intervalMs / 2, signal);
   }
 }

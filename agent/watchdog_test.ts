@@ -2,8 +2,7 @@ import { assertEquals } from "@std/assert";
 import { silentLogger } from "../lib/log.ts";
 import { FakeClock } from "../tests/fakes/fake_clock.ts";
 import { FakeNotifier } from "../tests/fakes/fake_notifier.ts";
-import { LoopProgress } from "./loop_progress.ts";
-import { feedWatchdog, watchdogIntervalMs } from "./watchdog.ts";
+import { feedWatchdog, LoopProgress, watchdogIntervalMs } from "./watchdog.ts";
 
 const STALL_MS = 1_000;
 
@@ -21,10 +20,10 @@ for (const extra of [-1, 0, 1]) {
   Deno.test(`LoopProgress after ${STALL_MS + extra} ms of silence`, async () => {
     const clock = new FakeClock();
     const progress = new LoopProgress(clock, STALL_MS);
-    progress.turned("a");
+    progress.record("a");
     await clock.advance(STALL_MS + extra);
     assertEquals(progress.stalled(), extra > 0 ? ["a"] : []);
-    progress.turned("a");
+    progress.record("a");
     assertEquals(progress.stalled(), []);
   });
 }
@@ -34,7 +33,7 @@ Deno.test("feedWatchdog() feeds while every loop turns, stops when one hangs, an
   const notifier = new FakeNotifier();
   const progress = new LoopProgress(clock, STALL_MS);
   const ending = new AbortController();
-  progress.turned("a");
+  progress.record("a");
   const options = { intervalMs: 200, notifier, progress, clock, log: silentLogger };
   const feeding = feedWatchdog(options, ending.signal);
   const fed = () => notifier.said.filter(({ watchdog }) => watchdog === true).length;
@@ -42,7 +41,7 @@ Deno.test("feedWatchdog() feeds while every loop turns, stops when one hangs, an
   assertEquals(fed(), 11);
   await clock.advance(10 * STALL_MS);
   assertEquals(fed(), 11);
-  progress.turned("a");
+  progress.record("a");
   await clock.advance(200);
   assertEquals(fed(), 13);
   ending.abort();

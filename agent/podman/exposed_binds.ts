@@ -1,6 +1,5 @@
 /**
- * Whether a path of the device, as a container would get it, shows what no container may have. Links lead to the same files
- * as the paths that they name, on either side.
+ * Detects bind mounts that would expose a protected path. Symlinks are resolved on both sides.
  *
  * @module
  */
@@ -8,23 +7,19 @@ import { exposedPath, protectedPaths } from "../../contracts/workload_rules.ts";
 import { natsSecretFiles } from "../../lib/bus/nats_settings.ts";
 import type { AgentConfig } from "../config.ts";
 
-/** Finds the protected path that a path of the device would show; undefined when it shows none. */
+/** Returns the protected path that binding `source` would expose, if any. */
 export type ExposedBinds = (source: string) => Promise<string | undefined>;
 
 async function resolved(path: string): Promise<string> {
   try {
     return await Deno.realPath(path);
   } catch {
-    // Podman refuses what is not there.
+    // Podman rejects a path that does not exist.
     return path;
   }
 }
 
-/**
- * Guards the device's own files, its secrets and Podman's socket.
- *
- * @param config Where they are
- */
+/** Protects the managed paths, the device's secrets and the Podman socket. */
 export function exposedBinds({ nats, podman, root }: AgentConfig): ExposedBinds {
   const own = [...protectedPaths(root), ...natsSecretFiles(nats).map(({ path }) => path)]
     .concat(podman?.socket ?? [], podman?.registryAuthFile ?? []);

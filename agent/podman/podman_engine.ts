@@ -1,5 +1,5 @@
 /**
- * Podman by its API at a Unix socket, versions 4 and 5 (`/libpod/` paths).
+ * The container engine, implemented on the libpod API of Podman 4 and 5.
  *
  * @module
  */
@@ -11,27 +11,29 @@ import {
   PODMAN_PULL_LINE_MAX_BYTES,
   PODMAN_PULL_TIMEOUT_MS,
   PODMAN_REQUEST_TIMEOUT_MS,
+  REGISTRY_AUTH_MAX_BYTES,
 } from "../../contracts/limits.ts";
+import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts";
+import { loginOf } from "../../lib/oci/registry_auth.ts";
 import { engineError, refusalOf } from "./engine_error.ts";
-import { registryLogin } from "./registry_login.ts";
 import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
 import type { ContainerEngine, ContainerHealth, ContainerPhase, ContainerSpec, EngineContainer } from "./port.ts";
 import { engineReference, specGenerator } from "./spec_generator.ts";
 
-/** What Podman says is taken as it is, up to the bounds of the whole answer. */
-const words: Decoder<string> = (value, path) => {
+/** Accepts any string; the size of the whole response is already limited. */
+const anyString: Decoder<string> = (value, path) => {
   if (typeof value === "string") return value;
   throw engineError("E_ENGINE_ANSWER", `Cannot read an answer of Podman: ${path} is no text`);
 };
 const seconds = integer(Number.MIN_SAFE_INTEGER);
 const listed = object({
-  Id: words,
-  ImageID: optional(words),
-  Names: list(words, 16, 1),
-  Labels: optional(nullable(map(words, words, 4_096))),
-  State: words,
-  /** What the health check says; empty where there is none. */
-  Status: optional(words),
+  Id: anyString,
+  ImageID: optional(anyString),
+  Names: list(anyString, 16, 1),
+  Labels: optional(nullable(map(anyString, anyString, 4_096))),
+  State: anyString,
+  /** The health check's result; empty if there is no check. */
+  Status: optional(anyString),
   StartedAt: seconds,
   ExitedAt: seconds,
   ExitCode: seconds,
@@ -64,28 +66,22 @@ function containerOf(value: Decoded<typeof listed>): EngineContainer {
   };
 }
 
-/** Settings of {@link PodmanEngine}. */
-export interface PodmanEngineOptions {
-  /** Bytes of the log of a container that is made, where Podman writes it to a file. */
+interface PodmanEngineOptions {
+  /** Size limit of a new container's log, if Podman logs to a file. */
   readonly logMaxBytes?: number;
-  /** File with the logins of registries. */
+  /** Registry logins, as written by `podman login --authfile`. */
   readonly registryAuthFile?: string | undefined;
-  /** Lower times, for tests. */
+  /** Shorter timeouts, for tests. */
   readonly requestTimeoutMs?: number;
   readonly pullTimeoutMs?: number;
 }
 
-/** Podman at a Unix socket. */
 export class PodmanEngine implements ContainerEngine {
   readonly #http: PodmanHttp;
   readonly #pullTimeoutMs: number;
   readonly #logMaxBytes: number;
   readonly #registryAuthFile: string | undefined;
 
-  /**
-   * @param socketPath The socket
-   * @param options Settings
-   */
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#http = new PodmanHttp(socketPath, options.requestTimeoutMs);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
@@ -95,7 +91,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async version(signal?: AbortSignal): Promise<string> {
     const answer = await this.#ask({ what: "reach Podman", method: "GET", path: "/libpod/version" }, [200], signal);
-    const { Version } = this.#decoded("reach Podman", object({ Version: words }), answer);
+    const { Version } = this.#decoded("reach Podman", object({ Version: anyString }), answer);
     return Version;
   }
 
@@ -111,13 +107,13 @@ export class PodmanEngine implements ContainerEngine {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     const answer = await this.#ask({ what, method: "GET", path }, [200, 404], signal);
-    return answer.status === 404 ? null : this.#decoded(what, object({ Id: words }), answer).Id;
+    return answer.status === 404 ? null : this.#decoded(what, object({ Id: anyString }), answer).Id;
   }
 
   async pull(image: string, signal: AbortSignal): Promise<string> {
     const what = `pull ${image}`;
-    // Podman answers 200 before it knows, and says at the end of the stream what came of it.
-    const unsaid: PullEnd = { error: "Podman ended the answer without saying what came of it" };
+    // Podman returns 200 right away and reports the result at the end of the stream.
+    const noResult: PullEnd = { error: "Podman ended the answer without saying what came of it" };
     const ends: PullEnd[] = [];
     const query = { reference: engineReference(image), policy: "always" };
     const request = {
@@ -131,12 +127,12 @@ export class PodmanEngine implements ContainerEngine {
     } as const;
     const onLine = (line: string) => void ends.push(...pullEnds(line));
     const status = await this.#http.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
-    const end = ends.at(-1) ?? unsaid;
+    const end = ends.at(-1) ?? noResult;
     if ("id" in end && status === 200) return end.id;
     throw engineError("E_ENGINE_PULL", `Cannot ${what}: ${"error" in end ? end.error : `Podman answers ${status}`}`);
   }
 
-  /** Read for each pull, so that a login can be replaced in place. */
+  /** Read for each pull, so that credentials can be rotated without a restart. */
   async #login(image: string, what: string): Promise<Record<string, string>> {
     if (this.#registryAuthFile === undefined) return {};
     try {
@@ -149,10 +145,10 @@ export class PodmanEngine implements ContainerEngine {
 
   async removeImage(id: string): Promise<boolean> {
     const what = `remove the image ${id.slice(0, 12)}`;
-    // Podman would also remove images that were only there for this one, and that somebody else has made.
+    // Without noprune Podman also removes dangling parent images, which may be someone else's.
     const query = { images: id, force: "false", noprune: "true" };
     const answer = await this.#ask({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
-    // As podman rmi exits: 1 where there is no such image, 2 where a container uses it.
+    // Exit codes of podman rmi: 1 if there is no such image, 2 if it is in use.
     return this.#decoded(what, object({ ExitCode: integer(0) }), answer).ExitCode <= 1;
   }
 
@@ -164,7 +160,7 @@ export class PodmanEngine implements ContainerEngine {
       path: "/libpod/containers/create",
       body: specGenerator(spec, this.#logMaxBytes),
     } as const;
-    return this.#decoded(what, object({ Id: words }), await this.#ask(request, [201])).Id;
+    return this.#decoded(what, object({ Id: anyString }), await this.#ask(request, [201])).Id;
   }
 
   async start(id: string): Promise<void> {
@@ -177,28 +173,20 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async stop(id: string): Promise<void> {
-    // Without a time in the request, Podman takes the container's own.
+    // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
-    const request = {
-      what: `stop ${id.slice(0, 12)}`,
-      method: "POST",
-      path: `${container(id)}/stop`,
-      timeoutMs,
-    } as const;
-    await this.#ask(request, [204, 304, 404]);
+    const path = `${container(id)}/stop`;
+    await this.#ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path, timeoutMs }, [204, 304, 404]);
   }
 
   async remove(id: string): Promise<void> {
     const query = { force: "false", volumes: "true", ignore: "true" };
-    await this.#ask({ what: `remove ${id.slice(0, 12)}`, method: "DELETE", path: container(id), query }, [
-      200,
-      204,
-      404,
-    ]);
+    const what = `remove ${id.slice(0, 12)}`;
+    await this.#ask({ what, method: "DELETE", path: container(id), query }, [200, 204, 404]);
   }
 
   async #ask(request: PodmanRequest, wanted: readonly number[], signal?: AbortSignal): Promise<PodmanAnswer> {
-    const answer = await this.#http.ask(signal === undefined ? request : { ...request, signal });
+    const answer = await this.#http.ask({ ...request, signal });
     if (wanted.includes(answer.status)) return answer;
     throw refusalOf(request.what, answer.status, refusalText(answer.body));
   }
@@ -217,7 +205,7 @@ function container(id: string): string {
   return `/libpod/containers/${encodeURIComponent(id)}`;
 }
 
-/** What Podman says of a refusal: `{"cause", "message", "response"}`. */
+/** Extracts the message from an error body: `{"cause", "message", "response"}`. */
 function refusalText(body: string): string {
   try {
     const { cause, message } = JSON.parse(body) as { cause?: unknown; message?: unknown };
@@ -229,15 +217,30 @@ function refusalText(body: string): string {
 
 type PullEnd = { readonly id: string } | { readonly error: string };
 
-/** The end of a pull, if a line tells it. */
+/** The result of a pull, if this line of the stream contains it. */
 function pullEnds(line: string): PullEnd[] {
   try {
-    const said = JSON.parse(line) as { error?: unknown; id?: unknown; message?: unknown; cause?: unknown };
-    if (typeof said.error === "string" && said.error !== "") return [{ error: said.error }];
-    if (typeof said.id === "string" && said.id !== "") return [{ id: said.id }];
-    // A refusal before the stream began.
-    return typeof said.message === "string" ? [{ error: said.message }] : [];
+    const parsed = JSON.parse(line) as { error?: unknown; id?: unknown; message?: unknown; cause?: unknown };
+    if (typeof parsed.error === "string" && parsed.error !== "") return [{ error: parsed.error }];
+    if (typeof parsed.id === "string" && parsed.id !== "") return [{ id: parsed.id }];
+    // An error response instead of a stream.
+    return typeof parsed.message === "string" ? [{ error: parsed.message }] : [];
   } catch {
     return [];
   }
+}
+
+/**
+ * The authentication header for pulling an image; empty if the file has no login for its registry.
+ *
+ * @throws {FleetError} if the file or the login is unusable; messages never contain a secret
+ */
+async function registryLogin(path: string, image: string): Promise<Record<string, string>> {
+  const guard = { what: "the logins of registries", maxBytes: REGISTRY_AUTH_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
+  const text = new TextDecoder().decode(await readGuardedFile(path, guard));
+  const login = loginOf(text, image.split("/")[0] ?? "", path);
+  if (login === undefined) return {};
+  const bytes = new TextEncoder().encode(JSON.stringify({ username: login.user, password: login.password }));
+  const base64 = btoa(String.fromCharCode(...bytes));
+  return { "x-registry-auth": base64.replaceAll("+", "-").replaceAll("/", "_") };
 }

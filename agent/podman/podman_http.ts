@@ -4,56 +4,45 @@
  * @module
  */
 import { type IncomingMessage, request as httpRequest } from "node:http";
+import { defined } from "../../contracts/defined.ts";
 import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { onAbort } from "../../lib/async.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { engineError } from "./engine_error.ts";
 
-/** One request. */
 export interface PodmanRequest {
-  /** What it is for, for messages: "list containers". */
+  /** The operation, for error messages: "list containers". */
   readonly what: string;
   readonly method: "GET" | "POST" | "DELETE";
-  /** Below the version: `/libpod/containers/json`. */
+  /** Without the version prefix: `/libpod/containers/json`. */
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   /** Default {@link PODMAN_REQUEST_TIMEOUT_MS}. */
   readonly timeoutMs?: number;
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
 }
 
-/** One answer. */
 export interface PodmanAnswer {
   readonly status: number;
   readonly body: string;
 }
 
-/**
- * Version of the API that is asked for: every Podman from 4.0 answers to it, and the paths mean the same in 5
- * (measured with 4.3.1 and 5.4.2).
- */
+/** Every Podman since 4.0 serves this version, with the same meaning in 5 (tested with 4.3.1 and 5.4.2). */
 const API_VERSION = "v4.0.0";
 
-/** Speaks to one socket. */
 export class PodmanHttp {
   readonly #socketPath: string;
   readonly #timeoutMs: number;
 
-  /**
-   * @param socketPath The socket
-   * @param timeoutMs Time for a request that names none, in ms
-   */
+  /** @param timeoutMs Default timeout of a request */
   constructor(socketPath: string, timeoutMs = PODMAN_REQUEST_TIMEOUT_MS) {
     this.#socketPath = socketPath;
     this.#timeoutMs = timeoutMs;
   }
 
-  /**
-   * Asks and reads the whole answer.
-   *
-   * @throws {FleetError} `E_ENGINE_UNREACHABLE`, `E_ENGINE_TIMEOUT`, `E_ENGINE_ANSWER`
-   */
+  /** Reads the whole response. @throws {FleetError} `E_ENGINE_UNREACHABLE`, `E_ENGINE_TIMEOUT`, `E_ENGINE_ANSWER` */
   async ask(request: PodmanRequest): Promise<PodmanAnswer> {
     return await this.#within(request, async (signal) => {
       const answer = await this.#send(request, signal);
@@ -76,12 +65,9 @@ export class PodmanHttp {
   }
 
   /**
-   * Asks for an answer of many lines and hands them on as they come.
+   * Streams a response line by line, error responses included. Lines are truncated at `maxLineBytes`.
    *
-   * @param request The request
-   * @param onLine Called for each line, without its end
-   * @param maxLineBytes Bytes of a line; of a longer one the rest is dropped
-   * @returns the status; the lines of a refusal are handed on too
+   * @returns the HTTP status
    */
   async lines(request: PodmanRequest, onLine: (line: string) => void, maxLineBytes: number): Promise<number> {
     return await this.#within(request, async (signal) => {
@@ -105,10 +91,7 @@ export class PodmanHttp {
   async #within<T>(request: PodmanRequest, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { signal, timeoutMs = this.#timeoutMs, what } = request;
     try {
-      return await withDeadline(timeoutMs, what, work, {
-        code: "E_ENGINE_TIMEOUT",
-        ...(signal === undefined ? {} : { signal }),
-      });
+      return await withDeadline(timeoutMs, what, work, defined({ code: "E_ENGINE_TIMEOUT", signal }));
     } catch (error) {
       signal?.throwIfAborted();
       throw asEngineError(what, error);
@@ -131,21 +114,20 @@ export class PodmanHttp {
             ? {}
             : { "content-type": "application/json", "content-length": new TextEncoder().encode(text).byteLength }),
         },
-        // A connection of its own: one that is kept could be closed by Podman just when it is used again.
+        // No keep-alive: Podman could close an idle connection just as we reuse it.
         agent: false,
       }, (answer) => {
-        signal.addEventListener("abort", () => answer.destroy(signal.reason), { once: true });
+        onAbort(signal, () => answer.destroy(signal.reason));
         resolve(answer);
       });
       sent.on("error", reject);
-      signal.addEventListener("abort", () => sent.destroy(signal.reason), { once: true });
-      if (signal.aborted) return void sent.destroy(signal.reason);
-      sent.end(text);
+      onAbort(signal, () => sent.destroy(signal.reason));
+      if (!signal.aborted) sent.end(text);
     });
   }
 }
 
-/** A line that comes in pieces, however small: each costs no more than its own length. */
+/** Collects a line in linear time, however small its pieces. */
 class BoundedLine {
   readonly #maxChars: number;
   #pieces: string[] = [];
@@ -162,7 +144,7 @@ class BoundedLine {
     this.#chars += kept.length;
   }
 
-  /** The whole line; the next one begins. */
+  /** Returns the line and starts the next one. */
   end(): string {
     const line = this.#pieces.join("");
     this.#pieces = [];
@@ -171,15 +153,15 @@ class BoundedLine {
   }
 }
 
-function asEngineError(what: string, error: unknown): Error {
-  if (error instanceof Error && "code" in error && String(error.code).startsWith("E_ENGINE_")) return error;
+const SOCKET_ERRORS: Readonly<Record<string, string>> = {
+  ENOENT: "there is no socket",
+  ECONNREFUSED: "nobody listens at the socket",
+  EACCES: "the socket may not be opened",
+  EPERM: "the socket may not be opened",
+};
+
+function asEngineError(what: string, error: unknown): unknown {
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
-  const why = code === "ENOENT"
-    ? "there is no socket"
-    : code === "ECONNREFUSED"
-    ? "nobody listens at the socket"
-    : code === "EACCES" || code === "EPERM"
-    ? "the socket may not be opened"
-    : "the connection broke";
-  return engineError("E_ENGINE_UNREACHABLE", `Cannot ${what}: ${why}`, error);
+  if (code.startsWith("E_ENGINE_")) return error;
+  return engineError("E_ENGINE_UNREACHABLE", `Cannot ${what}: ${SOCKET_ERRORS[code] ?? "the connection broke"}`, error);
 }

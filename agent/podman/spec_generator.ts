@@ -1,23 +1,17 @@
 /**
- * A container as Podman's API takes it (`SpecGenerator`, Podman 4 and 5).
+ * Translates a container spec into Podman's create request (`SpecGenerator`, Podman 4 and 5).
  *
  * @module
  */
 import type { ContentVolume } from "../../contracts/container_content.ts";
+import { defined } from "../../contracts/defined.ts";
 import type { ContainerSpec } from "./port.ts";
-
-const NETWORKS = { host: "host", bridge: "bridge", none: "none", private: "private" } as const;
 
 function mountOptions({ readOnly }: ContentVolume): string[] {
   return [readOnly ? "ro" : "rw"];
 }
 
-/**
- * The body of a request that makes a container.
- *
- * @param spec The container
- * @param logMaxBytes Bytes of its log; journald has a bound of its own
- */
+/** @param logMaxBytes Size limit of the log file; journald has its own limits */
 export function specGenerator(spec: ContainerSpec, logMaxBytes: number): Record<string, unknown> {
   const binds = spec.volumes.filter(({ type }) => type === "bind");
   const named = spec.volumes.filter(({ type }) => type === "named");
@@ -29,10 +23,8 @@ export function specGenerator(spec: ContainerSpec, logMaxBytes: number): Record<
     restart_policy: spec.restartPolicy,
     stop_timeout: spec.stopTimeoutS,
     log_configuration: { size: logMaxBytes },
-    ...(spec.entrypoint === undefined ? {} : { entrypoint: spec.entrypoint }),
-    ...(spec.command === undefined ? {} : { command: spec.command }),
-    ...(spec.user === undefined ? {} : { user: spec.user }),
-    ...(spec.networkMode === undefined ? {} : { netns: { nsmode: NETWORKS[spec.networkMode] } }),
+    ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
+    ...(spec.networkMode === undefined ? {} : { netns: { nsmode: spec.networkMode } }),
     ...limitsOf(spec),
     ...healthOf(spec),
     ...secretsOf(spec),
@@ -64,7 +56,7 @@ function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unkn
   const period = 100_000;
   return {
     resource_limits: {
-      // With swap, twice as much: what podman run --memory does.
+      // Memory plus swap is twice the limit, as with podman run --memory.
       ...(memoryMiB === undefined ? {} : { memory: { limit, swap: 2 * limit } }),
       ...(cpuPercent === undefined ? {} : { cpu: { quota: cpuPercent * period / 100, period } }),
     },
@@ -87,7 +79,7 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
   };
 }
 
-/** Whoever a container runs as may read its secrets, as Podman has it. */
+/** Podman's default: readable by any user in the container. */
 const SECRET_MODE = 0o444;
 
 function secretsOf({ secrets = [] }: ContainerSpec): Record<string, unknown> {
@@ -103,11 +95,7 @@ function secretsOf({ secrets = [] }: ContainerSpec): Record<string, unknown> {
   };
 }
 
-/**
- * The reference that an engine is given: of a tag and a digest, the digest decides, and not every Podman takes both.
- *
- * @param image A reference as `contracts/podman_workload.ts` takes it
- */
+/** Drops the tag from a reference that also has a digest: the digest wins, and not every Podman accepts both. */
 export function engineReference(image: string): string {
   return image.replace(/:[^:/@]+(@sha256:[0-9a-f]{64})$/, "$1");
 }

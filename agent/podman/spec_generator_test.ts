@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
-import { workload } from "../../tests/golden/deployment_documents.ts";
 import { entryOf, ownerOf } from "../../tests/fakes/workload_samples.ts";
-import { containerSpec } from "../workloads/container_spec.ts";
+import { workload } from "../../tests/golden/deployment_documents.ts";
+import { containerSpec } from "../workloads/container_labels.ts";
 import { engineReference, specGenerator } from "./spec_generator.ts";
 
 function generated(index: number): Record<string, unknown> {

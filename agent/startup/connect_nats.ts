@@ -1,56 +1,47 @@
 /**
- * The step that reaches NATS: attempts of at most 15 s within what is left of the window, each failure under the name of
- * what failed, so that a bad network is not taken for a bad binary (DESIGN 5, Verdicts).
+ * Connects to NATS and opens the buckets, for both startup and the self-test. Each failure is attributed to its step
+ * (DNS, TLS, clock and so on), so that a bad network is not mistaken for a bad binary.
  *
  * @module
  */
-import { isFleetError } from "../../contracts/errors.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
-import type { FailedAttempt } from "../../lib/bus/connect.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import type { FailedAttempt } from "../../lib/bus/connect.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { clockProblem } from "./clock_sanity.ts";
-import type { ReadinessReporter } from "./readiness_reporter.ts";
-import type { RetryWindow } from "./retry_window.ts";
-import { StartupError } from "./startup_error.ts";
+import { type ReadinessReporter, type RetryWindow, StartupError } from "./readiness.ts";
 
-/** How a connection is tried. */
-export interface ConnectorWindow {
+interface ConnectorWindow {
   readonly windowMs: number;
   readonly onAttempt: (failed: FailedAttempt) => void;
   readonly signal: AbortSignal;
 }
 
-/** Connects within a window, and reconnects for ever once it has; throws the last failure when the window ends. */
+/** Connects within the window or throws the last failure. Once connected, the bus reconnects forever. */
 export type Connector = (window: ConnectorWindow) => Promise<Bus>;
 
-/** What the step works with. */
-export interface ConnectOptions {
+interface ConnectOptions {
   readonly connect: Connector;
   readonly window: RetryWindow;
   readonly reporter: ReadinessReporter;
   readonly clock: Clock;
 }
 
-/** The step that failed; a clock that was never set is the first suspect for all of them. */
+/** The step that failed. An unset clock is the prime suspect for any failure. */
 function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
   return error instanceof BusConnectError ? error.step : "nats";
 }
 
 function withClock(error: Error, clock: Clock): string {
-  const clockSays = clockProblem(clock.nowMs());
-  return clockSays === null ? error.message : `${clockSays.message}, and ${error.message}`;
+  const clockError = clockProblem(clock.nowMs());
+  return clockError === null ? error.message : `${clockError.message}, and ${error.message}`;
 }
 
-/**
- * Connects to NATS.
- *
- * @param options Connector and window
- * @param signal Ends it; the call then rejects with its reason
- * @throws {StartupError} of class `environment` when the window ends
- */
+/** @throws {StartupError} of class `environment` when the window runs out */
 export async function connectNats(options: ConnectOptions, signal: AbortSignal): Promise<Bus> {
   const { clock, connect, reporter, window } = options;
   await reporter.enter("nats", "connecting to NATS");
@@ -61,7 +52,7 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
         windowMs: window.leftMs,
         signal,
         onAttempt: ({ error, retryInMs }) => {
-          // What ends the window is told by the failure of the step.
+          // The final failure is thrown instead.
           if (retryInMs === null) return;
           void reporter.wait(stepOf(error, clock), withClock(error, clock), endMs - clock.monotonicMs());
         },
@@ -72,4 +63,39 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
     if (!isFleetError(error) || error.retry === "permanent") throw error;
     throw new StartupError(stepOf(error, clock), withClock(error, clock), "environment", error);
   }
+}
+
+/**
+ * An error if the clock has never been set. That does not prevent READY, since workloads do not need the time, but it
+ * explains why no certificate is valid yet.
+ */
+export function clockProblem(nowMs: number): FleetError | null {
+  if (nowMs >= CLOCK_EARLIEST_MS) return null;
+  return new FleetError(`The clock is before ${new Date(CLOCK_EARLIEST_MS).toISOString()}: it has never been set`, {
+    code: "E_CLOCK",
+    retry: "transient",
+    failureClass: "environment",
+  });
+}
+
+/**
+ * The buckets that READY requires. The heartbeat bucket is not one of them: it lives in memory, and a broker restart
+ * must not block agents until an operator recreates it.
+ */
+export interface AgentBuckets {
+  readonly desiredState: KvBucket;
+  readonly deviceInfo: KvBucket;
+  readonly upgradeIntent: KvBucket;
+  readonly upgradeStatus: KvBucket;
+}
+
+/** A device never creates buckets. @throws {FleetError} `E_BUS_NO_BUCKET` if one is missing or forbidden; `E_BUS_*` */
+export async function openBuckets(bus: Pick<Bus, "bucket">): Promise<AgentBuckets> {
+  const [desiredState, deviceInfo, upgradeIntent, upgradeStatus] = await Promise.all([
+    bus.bucket(BUCKETS.desiredState),
+    bus.bucket(BUCKETS.deviceInfo),
+    bus.bucket(BUCKETS.upgradeIntent),
+    bus.bucket(BUCKETS.upgradeStatus),
+  ]);
+  return { desiredState, deviceInfo, upgradeIntent, upgradeStatus };
 }

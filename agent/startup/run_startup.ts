@@ -1,48 +1,35 @@
 /**
- * The start of an agent, step by step in the seed's order (`Fleet agent upgrades`, Readiness and commit).
+ * The steps from taking the lock to READY, in order.
  *
  * @module
  */
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import type { TransactionView, UpdaterState } from "../../contracts/updater_protocol.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";
-import type { AgentPorts } from "../agent_ports.ts";
+import type { ProcessLock } from "../../lib/durable/process_lock.ts";
 import type { AgentConfig } from "../config.ts";
-import { judgeVersion } from "./compiled_version.ts";
-import type { DeviceFacts } from "../device_facts.ts";
-import { readLastDrain } from "../last_drain_file.ts";
-import { Session } from "../session.ts";
-import { awaitUpdater } from "./await_updater.ts";
-import { clockProblem } from "./clock_sanity.ts";
-import { connectNats } from "./connect_nats.ts";
-import { openBuckets } from "./open_buckets.ts";
-import type { ReadinessReporter } from "./readiness_reporter.ts";
-import { RetryWindow } from "./retry_window.ts";
-import { StartupError } from "./startup_error.ts";
+import { readLastDrain } from "../drain.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+import { type AgentPorts, Session } from "../session.ts";
+import { clockProblem, connectNats, openBuckets } from "./connect_nats.ts";
+import { type ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 
-/** What the start works with. The lock is held already. */
-export interface StartupOptions {
+interface StartupOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
   readonly reporter: ReadinessReporter;
-  /** Called with the connection, so that it is closed however the start ends. */
+  /** Hands over the connection, so that it is closed however startup ends. */
   readonly onBus: (bus: Bus) => void;
-  /** Called once device info is published: from here on the device can be seen. */
+  /** Called once the device info is published, which makes the device visible. */
   readonly onVisible: (session: Session) => void;
 }
 
-/**
- * Takes every step before READY.
- *
- * @param options What it works with
- * @param signal Ends it; the call then rejects with its reason
- * @returns the session, everything of which is ready to run
- * @throws {StartupError} Naming the step
- */
+/** Runs the steps that follow {@link takeLock}. @throws {StartupError} naming the failed step */
 export async function runStartup(options: StartupOptions, signal: AbortSignal): Promise<Session> {
   const { config, facts, onVisible, ports, reporter } = options;
   const window = new RetryWindow({
@@ -51,23 +38,17 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
     clock: ports.clock,
     reporter,
   });
-  const podmanAway = await podmanProblem(options, signal);
+  const podmanError = await podmanProblem(options, signal);
   await reporter.enter("clock", "looking at the clock");
-  const insane = clockProblem(ports.clock.nowMs());
-  if (insane !== null) ports.log.warn("the clock is not set", { error: insane.message });
+  const clockError = clockProblem(ports.clock.nowMs());
+  if (clockError !== null) ports.log.warn("the clock is not set", { error: clockError.message });
   const session = await openSession(options, window, signal);
   await reporter.enter("device-info", "publishing device info");
-  await greetUpdater(options, session, signal);
+  await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
   onVisible(session);
-  if (podmanAway !== null) await awaitPodman(options, window, session, podmanAway, signal);
-  const state = await awaitUpdater({
-    updater: session.updater,
-    pauseMs: config.bounds.startupRetryMs,
-    clock: ports.clock,
-    reporter,
-    onWait: () => session.heartbeats.poke(),
-  }, signal);
+  if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
+  const state = await awaitUpdater(options, session, signal);
   await reporter.enter("version", `this agent is ${facts.version}`);
   requireVersion(options, state);
   await reporter.enter("snapshot", "taking the desired state");
@@ -78,10 +59,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
 }
 
 /**
- * Reaches Podman, in the seed's order. When that fails, the agent first goes on to where it can say so: a device that
- * waits for Podman must not look like one that is off.
- *
- * @returns what is wrong; null when nothing is
+ * Tries Podman once and returns the error, if any. Retries come after connecting to NATS, so that a device waiting for
+ * Podman does not look offline.
  */
 async function podmanProblem({ ports, reporter }: StartupOptions, signal: AbortSignal): Promise<FleetError | null> {
   const { engine, log } = ports;
@@ -106,7 +85,7 @@ async function awaitPodman(
 ): Promise<void> {
   await reporter.enter("podman", "reaching Podman");
   await reporter.wait("podman", problem, window.leftMs);
-  session.heartbeats.poke();
+  session.heartbeats.wake();
   await window.retry("podman", async () => void await ports.engine?.version(signal), signal);
 }
 
@@ -125,10 +104,10 @@ async function openSession(options: StartupOptions, window: RetryWindow, signal:
 }
 
 /**
- * Device info says what the updater can do, and what it does not say may be taken for what the device cannot do. An updater
- * that does not answer at once has a step of its own, which waits for it.
+ * Asks the updater briefly before the first device info, which would otherwise suggest that the device has no
+ * capabilities. A slow updater is awaited in a later step.
  */
-async function greetUpdater({ config, ports }: StartupOptions, session: Session, signal: AbortSignal): Promise<void> {
+async function askUpdaterOnce({ config, ports }: StartupOptions, session: Session, signal: AbortSignal): Promise<void> {
   const { clock } = ports;
   try {
     const { startupRetryMs } = config.bounds;
@@ -145,14 +124,87 @@ function requireVersion({ config, facts, ports }: StartupOptions, { transaction 
   if (verdict.kind === "differs") ports.log.warn("unexpected version", { detail: verdict.message });
 }
 
-/** The status of a transaction that is under way; one that has ended is left to the mirror's loop. */
-async function publishActive({ intents, mirror }: Session, state: UpdaterState): Promise<void> {
+/** Publishes the status of an active transaction. A finished one is left to the intent loop. */
+async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
   if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
-  const newer = { intent: intents.newest?.identity ?? null, forwarding: null };
-  if (await mirror.write(state, newer)) return;
+  if (await agentUpgrades.mirror(state)) return;
   throw new FleetError("Cannot publish the status: somebody else wrote it", {
     code: "E_BUS_CONFLICT",
     retry: "transient",
     failureClass: "environment",
   });
+}
+
+/**
+ * Waits indefinitely for the updater's state, which READY requires. Heartbeats and device info show the wait, and the
+ * service manager's start timeout eventually restarts the agent.
+ */
+async function awaitUpdater(
+  { config, ports, reporter }: StartupOptions,
+  { heartbeats, updater }: Session,
+  signal: AbortSignal,
+): Promise<UpdaterState> {
+  await reporter.enter("updater", "reading the updater's transaction");
+  while (true) {
+    signal.throwIfAborted();
+    try {
+      return await updater.ask(signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!isFleetError(error)) throw error;
+      await reporter.wait("updater", error, null);
+      heartbeats.wake();
+      await ports.clock.sleep(config.bounds.startupRetryMs, signal);
+    }
+  }
+}
+
+type VersionVerdict =
+  | { readonly kind: "fits" }
+  /** Not the version that the journal implies, but allowed to run. */
+  | { readonly kind: "differs"; readonly message: string }
+  /** An activation started the wrong binary, which must not become READY. */
+  | { readonly kind: "wrong"; readonly message: string };
+
+function previousVersion(paths: ManagedPaths, previousPath: string): string | undefined {
+  try {
+    return versionOfBinary(paths, previousPath);
+  } catch {
+    // A repair may have selected a binary outside the managed directory.
+    return undefined;
+  }
+}
+
+/** The compiled version must equal the target while `activating`; in other phases a mismatch is only logged. */
+export function judgeVersion(
+  compiled: string,
+  transaction: TransactionView | null,
+  paths: ManagedPaths,
+): VersionVerdict {
+  if (transaction === null) return { kind: "fits" };
+  const { phase, targetVersion, previousPath } = transaction;
+  if (phase === "activating") {
+    if (compiled === targetVersion) return { kind: "fits" };
+    return { kind: "wrong", message: `this agent is ${compiled}, the activation is of ${targetVersion}` };
+  }
+  const expected = phase === "committed" ? targetVersion : previousVersion(paths, previousPath);
+  if (expected === undefined || expected === compiled) return { kind: "fits" };
+  return { kind: "differs", message: `this agent is ${compiled}, the journal in ${phase} lets expect ${expected}` };
+}
+
+const STATE_DIRECTORY_MODE = 0o750;
+
+/**
+ * Makes this the device's only agent, before anything else is touched.
+ *
+ * @throws {StartupError} of class `environment` if another agent holds the lock, which is not this binary's fault
+ */
+export async function takeLock(
+  ports: Pick<AgentPorts, "fileSystem" | "lock">,
+  paths: Pick<ManagedPaths, "agentLock" | "agentStateDirectory">,
+): Promise<ProcessLock> {
+  await ports.fileSystem.makeDirectory(paths.agentStateDirectory, STATE_DIRECTORY_MODE);
+  const lock = await ports.lock(paths.agentLock);
+  if (lock !== null) return lock;
+  throw new StartupError("lock", `Cannot start: another agent holds the lock ${paths.agentLock}`, "environment");
 }

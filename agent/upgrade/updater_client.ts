@@ -1,9 +1,11 @@
 /**
- * The updater, as the agent sees it: a port, and what its answers mean.
+ * The agent's side of the updater socket: the client, the monitor that polls it, and the reasons why an attempt may
+ * have to wait.
  *
  * @module
  */
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
@@ -11,34 +13,24 @@ import {
   updaterResponse,
   type UpdaterState,
 } from "../../contracts/updater_protocol.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { Blockers } from "../reporting/blockers.ts";
 
-/** Sends one document to the updater's socket and returns the document that it answers with. */
-export type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;
+/** One request and its response on the updater's socket. */
+type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;
 
-/** The updater. */
 export interface UpdaterClient {
-  /**
-   * Asks for the state; changes nothing.
-   *
-   * @throws {FleetError} transient, `environment`, when the updater cannot be reached or refuses; `E_DECODE` for an
-   * answer that cannot be read
-   */
+  /** @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid */
   status(timeoutMs: number, signal: AbortSignal): Promise<UpdaterState>;
   /**
-   * Sends an attempt. The answer comes when the attempt is terminal, or at once when it is refused or has run before.
-   * The end of the connection, whoever causes it, cancels nothing.
+   * Resolves when the attempt has finished, or immediately if it is refused or has run before. Closing the connection
+   * cancels nothing.
    *
-   * @param document The attempt as it came
-   * @throws {FleetError} as {@link status}; the attempt may run all the same
+   * @throws {FleetError} like {@link status}; the attempt may still run
    */
   upgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
-  /**
-   * Sends an attempt of a system upgrade. The answer comes as soon as the attempt is durable, or at once when it is
-   * refused or was accepted before.
-   *
-   * @param document The attempt as it came
-   * @throws {FleetError} as {@link status}; the attempt may run all the same
-   */
+  /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
 }
 
@@ -50,12 +42,7 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
   });
 }
 
-/**
- * The updater behind an exchange.
- *
- * @param exchange Sends and receives
- * @param agentVersion Version of this agent, which is READY when it sends an attempt
- */
+/** @param agentVersion Sent with each attempt, to tell the updater which version is READY */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
   return {
     async status(timeoutMs, signal) {
@@ -73,4 +60,116 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
       return updaterResponse(await exchange(request, timeoutMs, signal), "");
     },
   };
+}
+
+interface UpdaterMonitorOptions {
+  readonly client: UpdaterClient;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly blockers: Blockers;
+  /** How long the updater must be unreachable before that is reported. */
+  readonly awayAfterMs: number;
+}
+
+type UpdaterSummary = { readonly version: string; readonly capabilities: string[] };
+
+/** Reads the updater's state and reports its problems as blockers. */
+export class UpdaterMonitor {
+  readonly #options: UpdaterMonitorOptions;
+  #summary: UpdaterSummary | undefined;
+  #answeredMs: number;
+
+  constructor(options: UpdaterMonitorOptions) {
+    this.#options = options;
+    this.#answeredMs = options.clock.monotonicMs();
+  }
+
+  /** For the device info; undefined once the updater has been unreachable for `awayAfterMs`. */
+  get summary(): UpdaterSummary | undefined {
+    return this.#summary;
+  }
+
+  /** @throws {FleetError} like {@link UpdaterClient.status} */
+  async ask(signal: AbortSignal): Promise<UpdaterState> {
+    const { blockers, client, clock, log } = this.#options;
+    const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
+    this.#answeredMs = clock.monotonicMs();
+    this.#summary = { version: state.updaterVersion, capabilities: state.capabilities };
+    blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);
+    blockers.set("ledger", state.ledgerProblem ?? null);
+    blockers.set("link", state.linkProblem ?? null);
+    blockers.set("updater's journal", state.journalProblem ?? null);
+    log.state("updater", "the updater answers", this.#summary);
+    return state;
+  }
+
+  /** Like {@link ask}, but returns null on failure. Throws only if the signal aborts. */
+  async poll(signal: AbortSignal): Promise<UpdaterState | null> {
+    try {
+      return await this.ask(signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!isFleetError(error)) throw error;
+      this.#reportUnreachable(errorText(error));
+      return null;
+    }
+  }
+
+  /** A mere restart of the updater is too short to be reported. */
+  #reportUnreachable(why: string): void {
+    const { awayAfterMs, blockers, clock, log } = this.#options;
+    if (clock.monotonicMs() - this.#answeredMs < awayAfterMs) return;
+    this.#summary = undefined;
+    blockers.set("updater", why);
+    log.state("updater", "the updater does not answer", { error: why }, "warn");
+  }
+}
+
+export type DeferReason =
+  | "UpdaterUnavailable"
+  | "UpdaterQuarantined"
+  | "UpdaterBusy"
+  | "UpdaterRefused"
+  | "ClockInsane"
+  | "DiskLow";
+
+/** Why an attempt cannot run now. `detail` stays the same while the cause lasts, so that it is logged only once. */
+export interface Deferral {
+  readonly kind: "defer";
+  readonly reason: DeferReason;
+  readonly detail: string;
+}
+
+export function defer(reason: DeferReason, detail: string): Deferral {
+  return { kind: "defer", reason, detail };
+}
+
+export const DEFERRALS = {
+  unavailable: defer("UpdaterUnavailable", "the updater cannot be reached"),
+  busy: defer("UpdaterBusy", "another attempt is in progress"),
+  quarantined: defer("UpdaterQuarantined", "root must repair the device first"),
+  wrongAnswer: defer("UpdaterRefused", "the updater answered for another attempt"),
+};
+
+/** For a request that failed. The updater may still have accepted the attempt, which the next poll will show. */
+export function errorDeferral(error: unknown): Deferral {
+  return defer(isFleetError(error, "E_DECODE") ? "UpdaterRefused" : "UpdaterUnavailable", errorText(error));
+}
+
+export interface DeviceTime {
+  readonly nowMs: number;
+  /** Device clock minus server clock; null if unknown, which defers nothing. */
+  readonly clockSkewMs: number | null;
+}
+
+export function clockDeferral({ nowMs, clockSkewMs }: DeviceTime): Deferral | undefined {
+  if (nowMs < CLOCK_EARLIEST_MS) {
+    return defer(
+      "ClockInsane",
+      `the clock has never been set: it is before ${new Date(CLOCK_EARLIEST_MS).toISOString()}`,
+    );
+  }
+  if (clockSkewMs === null || Math.abs(clockSkewMs) <= CLOCK_SKEW_MAX_MS) return undefined;
+  const direction = clockSkewMs > 0 ? "ahead of" : "behind";
+  return defer("ClockInsane", `the clock is more than ${CLOCK_SKEW_MAX_MS} ms ${direction} the server's`);
 }

@@ -1,16 +1,22 @@
 /**
- * The labels that make a container the agent's, and what they say. Only a container that has all of them, of this
- * device, under the name that they tell, is the agent's: labels alone also come with an image that somebody has made of
- * such a container.
+ * The labels that mark a container as the agent's and record what it was created from.
+ *
+ * A container is the agent's only if it has all labels, for this device, and the name that they imply. Labels alone are
+ * not enough, because an image committed from such a container inherits them.
+ *
+ * The label with the content digest is named after the version of its algorithm. An agent writes every version it knows
+ * and compares by the newest common one, so neither an upgrade nor a rollback recreates containers.
  *
  * @module
  */
-import { containerName, OWN_LABEL_PREFIX } from "../../contracts/podman_workload.ts";
-import { resourceName, uuid } from "../../contracts/formats.ts";
 import type { Decoder } from "../../contracts/codec.ts";
+import { containerContent } from "../../contracts/container_content.ts";
+import { canonicalDigest } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
+import { resourceName, uuid } from "../../contracts/formats.ts";
+import { containerName, OWN_LABEL_PREFIX, type WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { ContainerSpec } from "../podman/port.ts";
 
-/** Labels of the agent's containers. */
 export const LABELS = {
   device: `${OWN_LABEL_PREFIX}device-id`,
   deploymentId: `${OWN_LABEL_PREFIX}deployment-id`,
@@ -19,34 +25,30 @@ export const LABELS = {
   generation: `${OWN_LABEL_PREFIX}generation`,
 } as const;
 
-/** Prefix of the labels with the digests of what the container was made from, by version of the algorithm. */
-export const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
+/** Followed by the version of the digest algorithm. */
+const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
 
-/** Whose a container is. */
 export interface Ownership {
   readonly deviceId: string;
   readonly deploymentId: string;
-  /** Name of the deployment. */
   readonly deployment: string;
-  /** Name of the container within it. */
   readonly container: string;
-  /** Generation of the deployment when the container was made. */
+  /** The deployment's generation when the container was created. */
   readonly generation: number;
-  /** Digests of what it was made from, by version of the algorithm. */
+  /** Content digests by algorithm version. */
   readonly specs: Readonly<Record<string, string>>;
 }
 
-/** Podman's name of a container. No name of a deployment or a container has an underscore, so that both are unique. */
+/** A container's name in Podman. */
 export function podmanName({ container, deployment }: Pick<Ownership, "container" | "deployment">): string {
   return `${deployment}.${container}`;
 }
 
-/** Podman's name of a container that is made while the one that it replaces still has the name. */
+/** The temporary name of a replacement. It cannot collide: deployment and container names have no underscores. */
 export function successorName(owner: Pick<Ownership, "container" | "deployment">): string {
   return `${podmanName(owner)}_next`;
 }
 
-/** The labels of a container. */
 export function labelsOf(owner: Ownership): Record<string, string> {
   return {
     [LABELS.device]: owner.deviceId,
@@ -60,12 +62,7 @@ export function labelsOf(owner: Ownership): Record<string, string> {
   };
 }
 
-/**
- * Whose a container is; null when it is not the agent's of this device.
- *
- * @param deviceId This device
- * @param found Name and labels of a container
- */
+/** Reads a container's labels; null if it does not belong to this device's agent. */
 export function ownershipOf(
   deviceId: string,
   found: { readonly name: string; readonly labels: Readonly<Record<string, string>> },
@@ -90,4 +87,26 @@ export function ownershipOf(
     if (isFleetError(error, "E_DECODE")) return null;
     throw error;
   }
+}
+
+/** Must never change: add a new version instead. */
+function digestV1(container: WorkloadContainer): string {
+  return canonicalDigest(containerContent(container));
+}
+
+/** Content digests by algorithm version, newest last. */
+export function specDigests(container: WorkloadContainer): Readonly<Record<string, string>> {
+  return { v1: digestV1(container) };
+}
+
+/** Whether an existing container matches the desired digests. */
+export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, string>>, generation: number): boolean {
+  const shared = Object.keys(digests).filter((version) => Object.hasOwn(owner.specs, version)).at(-1);
+  // Created by an agent with no algorithm in common, so only the generation can be compared.
+  if (shared === undefined) return owner.generation === generation;
+  return owner.specs[shared] === digests[shared];
+}
+
+export function containerSpec(container: WorkloadContainer, owner: Ownership, name: string): ContainerSpec {
+  return { ...containerContent(container), name, labels: { ...container.labels, ...labelsOf(owner) } };
 }

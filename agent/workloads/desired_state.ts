@@ -1,73 +1,70 @@
 /**
- * What the device is told to run, and what a snapshot of it may change. A snapshot that lacks the device's generation,
- * or does not have the entries that the generation counts, adds and changes but removes nothing: a bucket that was lost
- * or restored must not stop workloads (DESIGN 4).
+ * What the device should run, and how a snapshot changes that. A snapshot whose generation is missing or does not match
+ * its entries can add and change but never remove: a lost or restored bucket must not stop workloads.
  *
  * @module
  */
 import { desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
 import { parseJson } from "../../contracts/codec.ts";
-import { type DesiredEntry, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import {
+  type DeploymentReason,
+  DESIRED_ENTRY_SCHEMA_NEWEST,
+  desiredDeployment,
+  type DesiredEntry,
+  desiredEntry,
+  desiredGeneration,
+} from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DESIRED_ENTRIES_MAX, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
-import { type DesiredWorkload, readWorkload } from "./desired_workload.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { volumeProblems } from "../../contracts/workload_rules.ts";
 
-/** One value of a complete snapshot. */
 export interface SnapshotValue {
   readonly key: string;
   readonly value: Uint8Array;
 }
 
-/** An entry, and what it tells the device to run. */
 export interface HeldEntry extends DesiredEntry {
   readonly workload: DesiredWorkload;
 }
 
-/** What a complete snapshot holds. */
 export interface DesiredSnapshot {
   /** The device's generation, or null when it is missing or unreadable. */
   readonly generation: { readonly generation: number; readonly entries: number } | null;
   /** Entries by the last token of their key. */
   readonly entries: ReadonlyMap<string, HeldEntry>;
-  /** Keys whose value cannot be read; their workloads stay as they are. */
+  /** Errors of unreadable entries, whose workloads are left alone. */
   readonly unreadable: ReadonlyMap<string, string>;
 }
 
-/** What the agent holds as desired. */
+/** The desired state that the agent acts on. */
 export interface HeldState {
-  /** Highest generation that a complete snapshot had; 0 when there was none. */
+  /** Highest generation of any complete snapshot so far; initially 0. */
   readonly generation: number;
   readonly entries: ReadonlyMap<string, HeldEntry>;
-  /** Entries of the newest snapshot that cannot be read, by the last token of their key. */
+  /** Errors of the newest snapshot's unreadable entries, by the last token of their key. */
   readonly unreadable: ReadonlyMap<string, string>;
   /** Whether the newest snapshot proves that nothing else is desired; only then may anything be removed. */
   readonly whole: boolean;
 }
 
-/** What a snapshot made of the held state. */
 export interface DesiredChange {
   readonly held: HeldState;
   /** Last tokens of the keys. */
   readonly added: readonly string[];
   readonly changed: readonly string[];
   readonly removed: readonly string[];
-  /** Entries that the snapshot lacks and that stay because it proves nothing. */
+  /** Entries that are missing from the snapshot but kept, because it does not prove their removal. */
   readonly kept: readonly string[];
-  /** Why nothing may be removed, when that is so. */
+  /** If set, why nothing may be removed. */
   readonly incomplete?: string;
 }
 
-/** Nothing is desired yet. */
 export const NOTHING_HELD: HeldState = { generation: 0, entries: new Map(), unreadable: new Map(), whole: false };
 
-/**
- * Reads the values of a complete snapshot.
- *
- * @param deviceId The device
- * @param values All values under the device's filter
- * @throws {FleetError} `E_DESIRED_TOO_MANY` above {@link DESIRED_ENTRIES_MAX} entries
- */
+/** @throws {FleetError} `E_DESIRED_TOO_MANY` above {@link DESIRED_ENTRIES_MAX} entries */
 export function readSnapshot(deviceId: string, values: readonly SnapshotValue[]): DesiredSnapshot {
   const prefix = desiredStateFilter(deviceId).slice(0, -1);
   const own = generationKey(deviceId);
@@ -97,7 +94,7 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
   try {
     return desiredGeneration(parseJson(value.value, { maxBytes: DESIRED_STATE_MAX_BYTES }), "");
   } catch {
-    // Unreadable proves as little as missing: nothing is removed.
+    // Treated as missing, so nothing is removed.
     return null;
   }
 }
@@ -122,12 +119,6 @@ function incompleteness(held: HeldState, { generation, entries, unreadable }: De
   return `the generation is ${generation.generation}, it has been ${held.generation}`;
 }
 
-/**
- * What a complete snapshot makes of the held state.
- *
- * @param held What the agent holds
- * @param snapshot The snapshot
- */
 export function applySnapshot(held: HeldState, snapshot: DesiredSnapshot): DesiredChange {
   const incomplete = incompleteness(held, snapshot);
   const entries = new Map(snapshot.entries);
@@ -152,6 +143,38 @@ export function applySnapshot(held: HeldState, snapshot: DesiredSnapshot): Desir
       .map(([token]) => token),
     removed,
     kept,
-    ...(incomplete === undefined ? {} : { incomplete }),
+    ...defined({ incomplete }),
   };
+}
+
+/** An unusable entry does not fail the snapshot: its deployment reports the error and its containers are left alone. */
+type DesiredWorkload =
+  | { readonly kind: "containers"; readonly containers: readonly WorkloadContainer[] }
+  | { readonly kind: "unusable"; readonly reason: DeploymentReason; readonly error: string };
+
+/** Reads the workload of an entry whose common fields are already validated. */
+export function readWorkload(document: unknown): DesiredWorkload {
+  const { schema, podmanV0 } = document as { schema: number; podmanV0?: unknown };
+  if (schema > DESIRED_ENTRY_SCHEMA_NEWEST) {
+    return unusable(
+      "UnknownWorkload",
+      `the entry has schema ${schema}, this agent knows ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
+    );
+  }
+  if (podmanV0 === undefined) {
+    return unusable("UnknownWorkload", "the entry has no podmanV0, the one kind of workload that this agent knows");
+  }
+  try {
+    const { podmanV0 } = desiredDeployment(document, "");
+    const [problem] = volumeProblems(podmanV0, "podmanV0");
+    if (problem !== undefined) throw problem;
+    return { kind: "containers", containers: podmanV0.containers };
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return unusable("InvalidWorkload", errorText(error));
+  }
+}
+
+function unusable(reason: DeploymentReason, error: string): DesiredWorkload {
+  return { kind: "unusable", reason, error: bounded(error) };
 }

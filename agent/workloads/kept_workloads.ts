@@ -1,56 +1,104 @@
 /**
- * `workloads.json`: what the agent must still know of containers after its own end. What is desired and what is there never
- * stands in it; where it is lost, a replacement is tried once more, and an image stays on the disk.
+ * `workloads.json`: what must survive an agent restart and cannot be read from NATS or Podman. Losing the file only
+ * means that a failed replacement is retried early and some images are never pruned.
  *
  * @module
  */
-import { type Decoded, integer, list, object, oneOfOr, text } from "../../contracts/codec.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { decodeBytes, type Decoded, integer, list, object, oneOfOr, text } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
 import { detail } from "../../contracts/formats.ts";
 import {
   DEVICE_CONTAINERS_MAX,
   FETCHED_IMAGES_MAX,
   IMAGE_MAX_CHARS,
+  KEPT_WORKLOADS_MAX_BYTES,
   PLACE_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import type { Logger } from "../../lib/log.ts";
 
-/** Schema version of the file. */
 export const KEPT_WORKLOADS_SCHEMA = 1;
 
-const placeText = text({ what: "text", maxChars: PLACE_TEXT_MAX_CHARS });
+const slotText = text({ what: "text", maxChars: PLACE_TEXT_MAX_CHARS });
 
-/** Decodes a container that was tried in the place of one that serves, and taken back. */
-const keptRefusal = object({
-  place: placeText,
-  /** What was wanted, as digests. */
-  wish: placeText,
-  /** Of the deployment. */
+/** A replacement that was rolled back. */
+const keptRollback = object({
+  /** The slot's key. */
+  place: slotText,
+  /** Digests of the container that was tried. */
+  wish: slotText,
+  /** The deployment's generation. */
   generation: integer(1),
   tries: integer(1),
   reason: oneOfOr(DEPLOYMENT_REASONS, "StartFailed"),
   error: detail,
 });
-/** A container that was tried in the place of one that serves, and taken back. */
-export type KeptRefusal = Decoded<typeof keptRefusal>;
+export type KeptRollback = Decoded<typeof keptRollback>;
 
-/** Decodes an image that the agent has fetched. */
 const fetchedImage = object({
   id: text({ what: "the id of an image", maxChars: 128 }),
-  /** The reference that it was fetched by; empty when another image has it since. */
+  /** The reference it was pulled by; empty once that points to another image. */
   image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS, minChars: 0 }),
 });
-/** An image that the agent has fetched. */
 export type FetchedImage = Decoded<typeof fetchedImage>;
 
-/** Decodes the file. */
 export const keptWorkloads = object({
   schema: integer(1, KEPT_WORKLOADS_SCHEMA),
-  refusals: list(keptRefusal, DEVICE_CONTAINERS_MAX),
-  /** Those that were used last come last. */
+  refusals: list(keptRollback, DEVICE_CONTAINERS_MAX),
+  /** Most recently used last. */
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
 });
-/** The file. */
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 
-/** Nothing is known. */
 export const NOTHING_KEPT: KeptWorkloads = { schema: KEPT_WORKLOADS_SCHEMA, refusals: [], images: [] };
+
+/** Neither method fails: the device's disk may be full or read-only. */
+export interface KeptWorkloadsStore {
+  read(): Promise<KeptWorkloads>;
+  write(kept: KeptWorkloads): Promise<void>;
+}
+
+/** Writes only when the content changes. */
+export class KeptWorkloadsFile implements KeptWorkloadsStore {
+  readonly #fs: FileSystem;
+  readonly #path: string;
+  readonly #log: Logger;
+  #written = canonicalJson(NOTHING_KEPT);
+
+  constructor(fs: FileSystem, path: string, log: Logger) {
+    this.#fs = fs;
+    this.#path = path;
+    this.#log = log;
+  }
+
+  async read(): Promise<KeptWorkloads> {
+    try {
+      const bytes = await this.#fs.readFile(this.#path, KEPT_WORKLOADS_MAX_BYTES);
+      const kept = bytes === null ? NOTHING_KEPT : decodeBytes(keptWorkloads, bytes, KEPT_WORKLOADS_MAX_BYTES);
+      this.#written = canonicalJson(kept);
+      return kept;
+    } catch (error) {
+      this.#failed("what was kept of the containers cannot be read", error);
+      return NOTHING_KEPT;
+    }
+  }
+
+  async write(kept: KeptWorkloads): Promise<void> {
+    const text = canonicalJson(kept);
+    if (text === this.#written) return;
+    try {
+      await replaceFile(this.#fs, this.#path, new TextEncoder().encode(`${text}\n`), { mode: 0o640 });
+      this.#written = text;
+    } catch (error) {
+      this.#failed("what is kept of the containers cannot be written", error);
+    }
+  }
+
+  #failed(message: string, error: unknown): void {
+    if (!isFleetError(error)) throw error;
+    this.#log.state("kept-workloads", message, { path: this.#path, error: errorText(error) }, "warn");
+  }
+}

@@ -1,11 +1,9 @@
 /**
- * What must be done so that the device runs what it should: a pure difference of what is desired and what is there, as
- * ordered steps for each place (a container of a deployment). Only the agent's own containers are in it, and those of a
- * deployment about which nothing is known are in no step.
+ * Compares desired and existing containers and plans ordered steps for each slot, that is, each named container of a
+ * deployment. Pure. Foreign containers and those of unknown deployments are never touched.
  *
- * A container that runs is replaced by one step, which either ends with the new one running or brings the old one back.
- * The new one has a name of its own until then, so that two containers of one place mean a replacement that was cut short:
- * it goes on, or back, from what is there.
+ * A running container is replaced in a single step, which ends with either the new or the old one running. The new one
+ * has a temporary name until then, so two containers in a slot mean an interrupted replacement to resume or undo.
  *
  * @module
  */
@@ -13,13 +11,18 @@ import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
-import { type Ownership, ownershipOf, podmanName, successorName } from "./container_labels.ts";
-import { isMadeFrom, specDigests } from "./container_spec.ts";
+import {
+  matchesSpec,
+  type Ownership,
+  ownershipOf,
+  podmanName,
+  specDigests,
+  successorName,
+} from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
 
-/** One step. */
 export type Step =
-  /** Sees to it that the image is on the device. `meanwhile` is a container that serves until it is. */
+  /** Ensures that the image is on the device. `meanwhile` is a stopped container to run until then. */
   | {
     readonly kind: "pull";
     readonly image: string;
@@ -27,28 +30,27 @@ export type Step =
     readonly meanwhile: string | null;
   }
   | { readonly kind: "create"; readonly name: string }
-  /** Here and below, an `id` of null is the container that the same plan has made. */
+  /** Here and below, a null `id` means the container created by an earlier step. */
   | { readonly kind: "rename"; readonly id: string | null; readonly name: string }
   | { readonly kind: "start"; readonly id: string | null }
   | { readonly kind: "stop"; readonly id: string }
   | { readonly kind: "remove"; readonly id: string }
-  /** Puts another container into the place of one that serves. `next` is null when it has yet to be made. */
+  /** Replaces a container that is in service. `next` is null if the new one has yet to be created. */
   | { readonly kind: "replace"; readonly old: EngineContainer; readonly next: string | null };
 
-/** How a place stands before its steps are taken. */
-export type PlaceState =
+/** The slot's state before its steps run. */
+type SlotState =
   | { readonly kind: "missing" }
   | { readonly kind: "stale" }
   | { readonly kind: "present"; readonly container: EngineContainer };
 
-/** A container that should be there, or that should not. */
-export interface PlacePlan {
+export interface SlotPlan {
   /** `<deployment UUID>/<container>`. */
   readonly key: string;
   readonly owner: Ownership;
-  /** Absent where nothing is wanted (any more). */
+  /** Absent if the container is to be removed. */
   readonly wanted?: WorkloadContainer;
-  readonly state: PlaceState;
+  readonly state: SlotState;
   readonly steps: readonly Step[];
 }
 
@@ -58,10 +60,9 @@ export interface Problem {
   readonly error: string;
 }
 
-/** What is to be done. */
 export interface ContainerPlan {
   /** Removals first: they free names and ports. */
-  readonly places: readonly PlacePlan[];
+  readonly slots: readonly SlotPlan[];
   /** Deployments that are left alone, with the reason. */
   readonly leftAlone: ReadonlyMap<string, Problem>;
 }
@@ -72,52 +73,47 @@ interface Own {
 }
 
 /**
- * Plans.
- *
- * @param deviceId This device
- * @param held What is desired
  * @param containers Every container that may be the agent's
- * @param isRefused Whether a container was tried in the place of one that serves, and taken back: it is not tried again
+ * @param isRolledBack Whether a replacement was rolled back and must not be retried yet
  */
 export function planContainers(
   deviceId: string,
   held: HeldState,
   containers: readonly EngineContainer[],
-  isRefused: (owner: Ownership) => boolean = () => false,
+  isRolledBack: (owner: Ownership) => boolean = () => false,
 ): ContainerPlan {
-  const own = ownByPlace(deviceId, containers);
-  const leftAlone = notCarriedOut(held);
-  const places: PlacePlan[] = [];
+  const own = ownBySlot(deviceId, containers);
+  const leftAlone = unusableDeployments(held);
+  const slots: SlotPlan[] = [];
   for (const entry of held.entries.values()) {
     if (leftAlone.has(entry.deploymentId) || entry.workload.kind !== "containers") continue;
     for (const wanted of entry.workload.containers) {
-      const key = placeKey(entry.deploymentId, wanted.name);
-      places.push(planWanted(deviceId, entry, wanted, own.get(key) ?? [], isRefused));
+      const key = slotKey(entry.deploymentId, wanted.name);
+      slots.push(planWanted(deviceId, entry, wanted, own.get(key) ?? [], isRolledBack));
       own.delete(key);
     }
   }
-  const removals = [...own].filter(([, [first]]) => first !== undefined && mayGo(held, leftAlone, first.owner))
+  const removals = [...own].filter(([, [first]]) => first !== undefined && mayRemove(held, leftAlone, first.owner))
     .map(([key, found]) => planRemoval(key, found));
-  return { places: [...removals, ...places], leftAlone };
+  return { slots: [...removals, ...slots], leftAlone };
 }
 
-/** Identity of a place. */
-export function placeKey(deploymentId: string, container: string): string {
+export function slotKey(deploymentId: string, container: string): string {
   return `${deploymentId}/${container}`;
 }
 
-function ownByPlace(deviceId: string, containers: readonly EngineContainer[]): Map<string, Own[]> {
-  const places = new Map<string, Own[]>();
+function ownBySlot(deviceId: string, containers: readonly EngineContainer[]): Map<string, Own[]> {
+  const slots = new Map<string, Own[]>();
   for (const container of containers) {
     const owner = ownershipOf(deviceId, container);
     if (owner === null) continue;
-    const key = placeKey(owner.deploymentId, owner.container);
-    places.set(key, [...places.get(key) ?? [], { owner, container }]);
+    const key = slotKey(owner.deploymentId, owner.container);
+    slots.set(key, [...slots.get(key) ?? [], { owner, container }]);
   }
-  return places;
+  return slots;
 }
 
-function notCarriedOut(held: HeldState): Map<string, Problem> {
+function unusableDeployments(held: HeldState): Map<string, Problem> {
   const found = new Map<string, Problem>();
   for (const [token, error] of held.unreadable) found.set(token, { reason: "EntryUnreadable", error });
   let containers = 0;
@@ -138,23 +134,23 @@ function notCarriedOut(held: HeldState): Map<string, Problem> {
   return found;
 }
 
-/** Removed is what a whole snapshot no longer has, and what a deployment that is carried out no longer names. */
-function mayGo(held: HeldState, leftAlone: ContainerPlan["leftAlone"], { deploymentId }: Ownership): boolean {
+/** Removal needs proof: a complete snapshot without the deployment, or a usable entry without the container. */
+function mayRemove(held: HeldState, leftAlone: ContainerPlan["leftAlone"], { deploymentId }: Ownership): boolean {
   if (leftAlone.has(deploymentId)) return false;
   return held.whole || held.entries.has(deploymentId);
 }
 
-function endOf({ container }: Own): Step[] {
+function removalSteps({ container }: Own): Step[] {
   const { id, phase } = container;
-  // What Podman itself is about to end, or a person has paused, is looked at again later.
+  // A container that is stopping or paused is left for a later pass.
   if (phase === "other") return [];
   return phase === "running" ? [{ kind: "stop", id }, { kind: "remove", id }] : [{ kind: "remove", id }];
 }
 
-function planRemoval(key: string, found: readonly Own[]): PlacePlan {
+function planRemoval(key: string, found: readonly Own[]): SlotPlan {
   const [first] = found;
   if (first === undefined) throw new Error("a place without a container is planned for removal");
-  return { key, owner: first.owner, state: { kind: "stale" }, steps: found.flatMap(endOf) };
+  return { key, owner: first.owner, state: { kind: "stale" }, steps: found.flatMap(removalSteps) };
 }
 
 function planWanted(
@@ -162,13 +158,13 @@ function planWanted(
   entry: HeldEntry,
   wanted: WorkloadContainer,
   found: readonly Own[],
-  isRefused: (owner: Ownership) => boolean,
-): PlacePlan {
+  isRolledBack: (owner: Ownership) => boolean,
+): SlotPlan {
   const specs = specDigests(wanted);
   const { deploymentId, generation, name: deployment } = entry;
   const owner = { deviceId, deploymentId, deployment, container: wanted.name, generation, specs };
-  const plan = { key: placeKey(deploymentId, wanted.name), owner, wanted };
-  const isRight = (own: Own) => isMadeFrom(own.owner, specs, generation);
+  const plan = { key: slotKey(deploymentId, wanted.name), owner, wanted };
+  const isRight = (own: Own) => matchesSpec(own.owner, specs, generation);
   const name = podmanName(owner);
   const named = found.find(({ container }) => container.name === name);
   const successor = found.find((own) => own !== named);
@@ -179,23 +175,23 @@ function planWanted(
   }
   if (isRight(first)) {
     const { container } = first;
-    const steps = first === successor || successor === undefined ? [] : endOf(successor);
+    const steps = first === successor || successor === undefined ? [] : removalSteps(successor);
     if (shouldStart(container, wanted)) steps.push({ kind: "start", id: container.id });
     if (container.name !== name) steps.push({ kind: "rename", id: container.id, name });
     return { ...plan, state: { kind: "present", container }, steps };
   }
   const state = { kind: "stale" } as const;
-  // What Podman itself is about to end, or a person has paused, is looked at again later.
+  // A container that is stopping or paused is left for a later pass.
   if (found.some(({ container }) => container.phase === "other")) return { ...plan, state, steps: [] };
   const old = first.container;
   const next = named === undefined || successor === undefined ? null : successor;
-  if (isRefused(owner)) {
+  if (isRolledBack(owner)) {
     const restart: Step[] = shouldStart(old, wanted) ? [{ kind: "start", id: old.id }] : [];
-    return { ...plan, state, steps: [...(next === null ? [] : endOf(next)), ...restart] };
+    return { ...plan, state, steps: [...(next === null ? [] : removalSteps(next)), ...restart] };
   }
   const steps: Step[] = old.name === name ? [] : [{ kind: "rename", id: old.id, name }];
   if (next !== null && isRight(next)) steps.push(...stepsToReplace(owner, old, next.container.id, wanted));
-  else steps.push(...(next === null ? [] : endOf(next)), ...stepsToReplace(owner, old, null, wanted));
+  else steps.push(...(next === null ? [] : removalSteps(next)), ...stepsToReplace(owner, old, null, wanted));
   return { ...plan, state, steps };
 }
 
@@ -203,7 +199,7 @@ function pullOf({ image, pullPolicy }: WorkloadContainer, meanwhile: string | nu
   return { kind: "pull", image, policy: pullPolicy ?? "missing", meanwhile };
 }
 
-/** @param next The new container, if it was made already */
+/** @param next The new container, if it already exists */
 function stepsToReplace(
   owner: Ownership,
   old: EngineContainer,
@@ -213,7 +209,7 @@ function stepsToReplace(
   const isDown = old.phase === "exited" && shouldStart(old, wanted);
   const pull = next === null ? [pullOf(wanted, isDown ? old.id : null)] : [];
   if (isDown || old.phase === "running") return [...pull, { kind: "replace", old, next }];
-  // A job that has ended, or a container that never ran: nothing serves here that would have to come back.
+  // A finished job or a container that never ran: there is no service to restore.
   return [
     ...pull,
     ...(next === null ? [{ kind: "create", name: successorName(owner) } as const] : []),
@@ -224,16 +220,16 @@ function stepsToReplace(
 }
 
 /**
- * Whether the agent starts a container that does not run. Podman starts what ended, by its policy; the agent starts what
- * was never started, and what should run and does not: after a reboot, after a person's stop, or where Podman gave up.
+ * Whether the agent should start a container. Podman restarts exited containers by their policy; the agent covers the
+ * rest: never started, down after a reboot or a manual stop, or abandoned by Podman.
  */
 export function shouldStart(container: EngineContainer, { restartPolicy = "always" }: WorkloadContainer): boolean {
   if (container.phase === "created") return true;
   if (container.phase !== "exited" || restartPolicy === "no") return false;
-  return restartPolicy !== "on-failure" || !hasEndedWell(container);
+  return restartPolicy !== "on-failure" || !hasSucceeded(container);
 }
 
-/** Whether a container came to its end by itself and with 0. One that a power cut ended has an end before its start. */
-export function hasEndedWell({ exitCode, exitedAtS, phase, startedAtS }: EngineContainer): boolean {
+/** Whether a container exited with code 0. After a power failure its exit time is older than its start time. */
+export function hasSucceeded({ exitCode, exitedAtS, phase, startedAtS }: EngineContainer): boolean {
   return phase === "exited" && exitCode === 0 && exitedAtS >= startedAtS;
 }

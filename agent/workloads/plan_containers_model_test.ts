@@ -10,10 +10,17 @@ import { FakeEngine } from "../../tests/fakes/fake_engine.ts";
 import { freshSeed, seededRandom } from "../../tests/fakes/seeded_random.ts";
 import { containerOf, entryOf, heldOf, IMAGE, madeFrom } from "../../tests/fakes/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
-import { type Ownership, ownershipOf, podmanName, successorName } from "./container_labels.ts";
-import { containerSpec, isMadeFrom, specDigests } from "./container_spec.ts";
+import {
+  containerSpec,
+  matchesSpec,
+  type Ownership,
+  ownershipOf,
+  podmanName,
+  specDigests,
+  successorName,
+} from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
-import { hasEndedWell, type PlacePlan, planContainers } from "./plan_containers.ts";
+import { hasSucceeded, planContainers, type SlotPlan } from "./plan_containers.ts";
 
 type Random = (bound: number) => number;
 const NAMES = ["app", "side", "next"];
@@ -39,11 +46,11 @@ function randomContainers(random: Random, engine: FakeEngine): void {
     const entry = randomEntry(random, 1 + random(4));
     const container = entry.workload.kind === "containers" ? entry.workload.containers[0] : undefined;
     if (container === undefined) continue;
-    const made = madeFrom(entry, container);
-    const name = random(4) === 0 ? `${made.name}_next` : made.name;
+    const created = madeFrom(entry, container);
+    const name = random(4) === 0 ? `${created.name}_next` : created.name;
     if (engine.named(name) !== undefined) continue;
     const phase = (["running", "exited", "created"] as const)[random(3)] ?? "running";
-    const labels = random(5) === 0 ? {} : made.labels;
+    const labels = random(5) === 0 ? {} : created.labels;
     const exited = { exitCode: random(2), exitedAtS: random(2) * 200 };
     engine.add({
       name,
@@ -57,14 +64,14 @@ function randomContainers(random: Random, engine: FakeEngine): void {
   engine.add({ name: "foreign", labels: {} });
 }
 
-async function take({ owner, steps, wanted }: PlacePlan, engine: FakeEngine): Promise<void> {
-  let made = "";
+async function take({ owner, steps, wanted }: SlotPlan, engine: FakeEngine): Promise<void> {
+  let created = "";
   for (const step of steps) {
     if (step.kind === "create" && wanted !== undefined) {
-      made = await engine.create(containerSpec(wanted, owner, step.name));
+      created = await engine.create(containerSpec(wanted, owner, step.name));
     }
-    if (step.kind === "rename") await engine.rename(step.id ?? made, step.name);
-    if (step.kind === "start") await engine.start(step.id ?? made);
+    if (step.kind === "rename") await engine.rename(step.id ?? created, step.name);
+    if (step.kind === "start") await engine.start(step.id ?? created);
     if (step.kind === "stop") await engine.stop(step.id);
     if (step.kind === "remove") await engine.remove(step.id);
     if (step.kind === "replace" && wanted !== undefined) {
@@ -87,7 +94,7 @@ function isTaken(engine: FakeEngine, owner: Pick<Ownership, "container" | "deplo
 }
 
 function rightAtFirst(held: HeldState, engine: FakeEngine): EngineContainer[] {
-  return planContainers(DEVICE_ID, held, engine.all).places.flatMap(({ state, steps }) =>
+  return planContainers(DEVICE_ID, held, engine.all).slots.flatMap(({ state, steps }) =>
     state.kind === "present" && steps.length === 0 ? [state.container] : []
   );
 }
@@ -101,11 +108,11 @@ function assertConverged(held: HeldState, engine: FakeEngine, what: string): voi
       assert(found !== undefined, `${what}: ${entry.name}.${wanted.name} is missing`);
       const owner = ownershipOf(DEVICE_ID, found);
       assert(
-        owner !== null && isMadeFrom(owner, specDigests(wanted), entry.generation),
+        owner !== null && matchesSpec(owner, specDigests(wanted), entry.generation),
         `${what}: ${found.name} is stale`,
       );
       const policy = wanted.restartPolicy ?? "always";
-      const rests = policy === "no" || (policy === "on-failure" && hasEndedWell(found));
+      const rests = policy === "no" || (policy === "on-failure" && hasSucceeded(found));
       assert(
         found.phase === "running" || (rests && found.phase === "exited"),
         `${what}: ${found.name} is ${found.phase}`,
@@ -140,11 +147,11 @@ Deno.test("planned steps converge from any state, cut short anywhere, and touch 
         engine.before = (call) => {
           if (call >= cut) throw new Error("cut");
         };
-        const { places } = planContainers(DEVICE_ID, held, engine.all);
-        const open = places.filter(({ steps }) => steps.length > 0);
+        const { slots } = planContainers(DEVICE_ID, held, engine.all);
+        const open = slots.filter(({ steps }) => steps.length > 0);
         const taken = open.filter(({ owner, wanted }) => wanted !== undefined && isTaken(engine, owner));
         if (open.length === taken.length) break;
-        for (const place of open) await take(place, engine).catch(() => {});
+        for (const slot of open) await take(slot, engine).catch(() => {});
       }
       engine.before = () => {};
       assertConverged(held, engine, what);
@@ -155,6 +162,6 @@ Deno.test("planned steps converge from any state, cut short anywhere, and touch 
 });
 
 Deno.test("the identity of a place has no other spelling", () => {
-  const { places } = planContainers(DEVICE_ID, heldOf([entryOf(1, [containerOf("app")])]), []);
-  assertEquals(places.map(({ key }) => key), [`${uuidOf(1)}/app`]);
+  const { slots } = planContainers(DEVICE_ID, heldOf([entryOf(1, [containerOf("app")])]), []);
+  assertEquals(slots.map(({ key }) => key), [`${uuidOf(1)}/app`]);
 });

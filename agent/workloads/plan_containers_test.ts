@@ -27,7 +27,7 @@ function shown(step: Step): string {
 }
 
 function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
-  return planContainers(DEVICE_ID, held, containers).places.flatMap(({ steps }) => steps.map(shown));
+  return planContainers(DEVICE_ID, held, containers).slots.flatMap(({ steps }) => steps.map(shown));
 }
 
 Deno.test("planContainers(): nothing there is pulled, made and started", () => {
@@ -51,8 +51,8 @@ Deno.test("planContainers(): what serves is replaced in one step", () => {
   assertEquals(steps(heldOf([changed]), RUNNING), ["pull missing", `replace ${RUNNING.id} new`]);
   // It is down and should not be: it serves while the image is on its way, and is what may have to come back.
   const stopped = { ...RUNNING, phase: "exited" } as const;
-  const [place] = planContainers(DEVICE_ID, heldOf([changed]), [stopped]).places;
-  assertEquals(place?.steps, [
+  const [slot] = planContainers(DEVICE_ID, heldOf([changed]), [stopped]).slots;
+  assertEquals(slot?.steps, [
     { kind: "pull", image: "localhost/app:2", policy: "missing", meanwhile: RUNNING.id },
     { kind: "replace", old: stopped, next: null },
   ]);
@@ -108,14 +108,14 @@ Deno.test("planContainers(): what was taken back is not tried again while its pr
   const image = containerOf("app", { image: "localhost/app:2" });
   const changed = entryOf(1, [image], 2);
   const next = madeFrom(changed, image, { id: "next", name: "web-1.app_next", phase: "exited" });
-  const refused = (...containers: EngineContainer[]) =>
+  const rolledBack = (...containers: EngineContainer[]) =>
     planContainers(DEVICE_ID, heldOf([changed]), containers, ({ container }) => container === "app")
-      .places.flatMap(({ steps }) => steps.map(shown));
-  assertEquals(refused(RUNNING), []);
-  assertEquals(refused(RUNNING, next), ["remove next"]);
-  assertEquals(refused({ ...RUNNING, phase: "exited" }), [`start ${RUNNING.id}`]);
+      .slots.flatMap(({ steps }) => steps.map(shown));
+  assertEquals(rolledBack(RUNNING), []);
+  assertEquals(rolledBack(RUNNING, next), ["remove next"]);
+  assertEquals(rolledBack({ ...RUNNING, phase: "exited" }), [`start ${RUNNING.id}`]);
   // Where nothing else is there, it is made all the same.
-  assertEquals(refused(), ["pull missing", "create web-1.app", "start new"]);
+  assertEquals(rolledBack(), ["pull missing", "create web-1.app", "start new"]);
 });
 
 Deno.test("planContainers(): what a deployment no longer names, and what no deployment names, goes first", () => {
@@ -172,7 +172,7 @@ Deno.test("planContainers(): a deployment that cannot be carried out is left alo
   ) {
     const other = madeFrom(WEB, containerOf("side"));
     const plan = planContainers(DEVICE_ID, held, [RUNNING, other]);
-    assertEquals(plan.places, []);
+    assertEquals(plan.slots, []);
     assertEquals([...plan.leftAlone.keys()], [uuidOf(1)]);
   }
 });
@@ -230,8 +230,8 @@ for (const extra of [-1, 0, 1]) {
       (_, index) => entryOf(index, index === 0 ? full.slice(0, DEPLOYMENT_CONTAINERS_MAX + Math.min(extra, 0)) : full),
     );
     if (extra > 0) entries.push(entryOf(15, [APP]));
-    const { leftAlone, places } = planContainers(DEVICE_ID, heldOf(entries), []);
-    assertEquals(places.length, DEVICE_CONTAINERS_MAX + Math.min(extra, 0));
+    const { leftAlone, slots } = planContainers(DEVICE_ID, heldOf(entries), []);
+    assertEquals(slots.length, DEVICE_CONTAINERS_MAX + Math.min(extra, 0));
     assertEquals(
       [...leftAlone].map(([id, { reason }]) => `${id} ${reason}`),
       extra > 0 ? [`${uuidOf(15)} TooManyContainers`] : [],

@@ -6,9 +6,9 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { REPLACE_RETRY_MS } from "../../contracts/limits.ts";
-import { engineError } from "../podman/engine_error.ts";
 import { containerOf, entryOf } from "../../tests/fakes/workload_samples.ts";
 import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
+import { engineError } from "../podman/engine_error.ts";
 
 const KEPT = entryOf(3, [containerOf("kept")]);
 const BEFORE = [entryOf(1, [containerOf("app"), containerOf("gone")]), entryOf(2, [containerOf("orphan")]), KEPT];

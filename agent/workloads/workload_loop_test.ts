@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertGreater, assertLess, assertStringIncludes } from "@std/assert";
+import { WORKLOAD_RESYNC_MS, WORKLOAD_RETRY_MAX_MS } from "../../contracts/limits.ts";
 import { settle } from "../../tests/fakes/fake_clock.ts";
 import { containerOf, entryOf, IMAGE, madeFrom } from "../../tests/fakes/workload_samples.ts";
 import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
-import { WORKLOAD_RESYNC_MS, WORKLOAD_RETRY_MAX_MS } from "../../contracts/limits.ts";
 
 const APP = containerOf("app");
 
@@ -42,7 +42,7 @@ worldTest("nothing is changed before the gate opens", async (world) => {
   assertEquals(world.changes(), []);
   assertEquals(life.shown, ["web-1 pending Waiting"]);
   life.gate.open();
-  life.loop.poke();
+  life.loop.wake();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
 });
 

@@ -3,6 +3,13 @@
  *
  * @module
  */
+import { DEFAULT_BOUNDS } from "../../agent/config.ts";
+import { Blockers } from "../../agent/reporting/blockers.ts";
+import type { AgentBuckets } from "../../agent/startup/connect_nats.ts";
+import type { LastDrain } from "../../agent/upgrade/agent_rules.ts";
+import { AgentUpgrades } from "../../agent/upgrade/agent_upgrades.ts";
+import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
+import { type UpdaterClient, updaterClient, UpdaterMonitor } from "../../agent/upgrade/updater_client.ts";
 import {
   type AgentUpgradeAttempt,
   type AgentUpgradeStatus,
@@ -12,15 +19,6 @@ import { BUCKET_SPECS, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
-import { Blockers } from "../../agent/blockers.ts";
-import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import type { LastDrain } from "../../agent/upgrade/last_drain.ts";
-import { OwnDocument } from "../../agent/own_document.ts";
-import { IntentWatch } from "../../agent/upgrade/intent_watch.ts";
-import { StatusMirror } from "../../agent/upgrade/status_mirror.ts";
-import { type UpdaterClient, updaterClient } from "../../agent/upgrade/updater_client.ts";
-import { UpdaterWatch } from "../../agent/upgrade/updater_watch.ts";
-import { UpgradeLoop } from "../../agent/upgrade/upgrade_loop.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf, DEVICE_ID } from "./agent_samples.ts";
@@ -143,81 +141,53 @@ function heard(bucket: KvBucket, hears: Hearing): KvBucket {
   };
 }
 
-/** One life of an agent's upgrade loop. */
+/** The intent loop of one agent process, handling agent upgrades. */
 export class UpgradeLife {
   readonly bus: MemoryBus;
-  readonly loop: UpgradeLoop;
-  readonly blockers: Blockers;
-  readonly updater: UpdaterWatch;
+  readonly loop: IntentLoop;
+  readonly blockers = new Blockers();
+  readonly updater: UpdaterMonitor;
   readonly #ending = new AbortController();
   readonly #running: Promise<unknown>;
 
   private constructor(
+    device: FakeDevice,
     bus: MemoryBus,
-    parts: { loop: UpgradeLoop; intents: IntentWatch; updater: UpdaterWatch; blockers: Blockers },
+    buckets: Pick<AgentBuckets, "upgradeIntent" | "upgradeStatus">,
+    lastDrain: LastDrain | null,
   ) {
+    const { clock, client } = device;
+    const common = { bounds: DEFAULT_BOUNDS, blockers: this.blockers, client, clock, log: silentLogger };
+    const upgrades = new AgentUpgrades({
+      ...common,
+      deviceId: DEVICE_ID,
+      facts: { arch: "x86_64", bootId: "boot-1" },
+      bus,
+      buckets,
+      lastDrain,
+      space: { freeFor: () => Promise.resolve(device.freeBytes) },
+      wake: () => this.loop.wake(),
+    });
+    const updater = new UpdaterMonitor({ ...common, awayAfterMs: DEFAULT_BOUNDS.updaterAwayAfterMs });
     this.bus = bus;
-    this.loop = parts.loop;
-    this.updater = parts.updater;
-    this.blockers = parts.blockers;
-    const { signal } = this.#ending;
-    this.#running = Promise.all([parts.intents.run(signal), parts.loop.run(signal)]);
+    this.updater = updater;
+    this.loop = new IntentLoop({ ...common, reconcilers: [upgrades], updater, onChange() {}, onProgress() {} });
+    bus.onStatus(({ kind }) => {
+      if (kind === "connected") this.loop.invalidate();
+    });
+    this.#running = this.loop.run(this.#ending.signal);
   }
 
-  /**
-   * Starts one.
-   *
-   * @param device Where
-   * @param lastDrain What its predecessor left
-   * @param hears What its watch of the intent tells: all, what is there at its beginning, nothing. Default all
-   */
+  /** @param hears What the intent watch delivers: everything, only the initial listing, or nothing */
   static async start(
     device: FakeDevice,
     lastDrain: LastDrain | null = null,
     hears: Hearing = "all",
   ): Promise<UpgradeLife> {
     const bus = device.broker.connect();
-    const { clock, client } = device;
-    const log = silentLogger;
-    const blockers = new Blockers();
-    const status = new OwnDocument({
-      bucket: await bus.bucket(BUCKETS.upgradeStatus),
-      key: deviceKey(DEVICE_ID),
-      decoder: agentUpgradeStatus,
-      maxBytes: STATUS_MAX_BYTES,
-      rereadMs: DEFAULT_BOUNDS.statusRereadMs,
-      clock,
-    });
-    const updater = new UpdaterWatch({ client, clock, log, blockers, awayAfterMs: DEFAULT_BOUNDS.updaterAwayAfterMs });
-    const intents: IntentWatch = new IntentWatch({
-      deviceId: DEVICE_ID,
-      bucket: heard(await bus.bucket(BUCKETS.upgradeIntent), hears),
-      clock,
-      log,
-      onChange: () => loop.poke(),
-    });
-    const loop: UpgradeLoop = new UpgradeLoop({
-      deviceId: DEVICE_ID,
-      facts: { arch: "x86_64", bootId: "boot-1" },
-      bounds: DEFAULT_BOUNDS,
-      bus,
-      client,
-      updater,
-      intents,
-      mirror: new StatusMirror({ deviceId: DEVICE_ID, status, lastDrain, blockers, clock, log }),
-      status,
-      freeBytes: () => Promise.resolve(device.freeBytes),
-      clock,
-      log,
-      onChange: () => {},
-      turned: () => {},
-    });
-    bus.onStatus(({ kind }) => {
-      if (kind !== "connected") return;
-      status.forget();
-      loop.poke();
-    });
-    return new UpgradeLife(bus, { loop, intents, updater, blockers });
+    const upgradeIntent = heard(await bus.bucket(BUCKETS.upgradeIntent), hears);
+    const upgradeStatus = await bus.bucket(BUCKETS.upgradeStatus);
+    return new UpgradeLife(device, bus, { upgradeIntent, upgradeStatus }, lastDrain);
   }
 
   /** Ends it, as a kill does: nothing is said. */

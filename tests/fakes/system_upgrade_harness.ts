@@ -3,17 +3,16 @@
  *
  * @module
  */
-import { Blockers } from "../../agent/blockers.ts";
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import { SystemIntentWatch } from "../../agent/upgrade/system_intent_watch.ts";
-import { SystemUpgradeLoop } from "../../agent/upgrade/system_upgrade_loop.ts";
-import { updaterClient } from "../../agent/upgrade/updater_client.ts";
-import { UpdaterWatch } from "../../agent/upgrade/updater_watch.ts";
+import { Blockers } from "../../agent/reporting/blockers.ts";
+import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
+import { SystemUpgrades } from "../../agent/upgrade/system_upgrades.ts";
+import { updaterClient, UpdaterMonitor } from "../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
-import { type FirstHeartbeat, type SystemUpgradeStatus, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { type SystemUpgradeStatus, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { bytesOf, DEVICE_ID } from "./agent_samples.ts";
 import { FakeClock } from "./fake_clock.ts";
@@ -105,7 +104,7 @@ export class FakeSystemDevice {
 /** One life of the loop. */
 export class SystemUpgradeLife {
   readonly bus: MemoryBus;
-  readonly loop: SystemUpgradeLoop;
+  readonly loop: IntentLoop;
   readonly blockers: Blockers;
   readonly #ending = new AbortController();
   readonly #running: Promise<unknown>;
@@ -116,44 +115,32 @@ export class SystemUpgradeLife {
    */
   constructor(device: FakeSystemDevice, bootId = "boot-1") {
     const { client, clock } = device;
-    const log = silentLogger;
     this.bus = device.broker.connect();
     this.blockers = new Blockers();
     const { blockers, bus } = this;
-    const intents = new SystemIntentWatch({
+    const common = { bounds: DEFAULT_BOUNDS, blockers, client, clock, log: silentLogger };
+    const upgrades = new SystemUpgrades({
+      ...common,
       deviceId: DEVICE_ID,
-      bind: () => bus.bucket(BUCKETS.systemUpgradeIntent),
-      clock,
-      log,
-      onChange: () => this.loop.poke(),
-    });
-    this.loop = new SystemUpgradeLoop({
-      deviceId: DEVICE_ID,
-      bounds: DEFAULT_BOUNDS,
       bus,
-      bind: () => bus.bucket(BUCKETS.systemUpgradeStatus),
-      client,
-      updater: new UpdaterWatch({ client, clock, log, blockers, awayAfterMs: DEFAULT_BOUNDS.updaterAwayAfterMs }),
-      intents,
-      heartbeatSince: (sinceMs): FirstHeartbeat | null => {
-        const index = device.beats.findIndex((sentMs) => sentMs >= sinceMs);
-        if (index < 0) return null;
-        return { sequence: index + 1, bootId, at: new Date(clock.nowMs()).toISOString() };
-      },
-      pokeHeartbeat: () => {
-        if (device.beating) device.beats.push(clock.monotonicMs());
+      heartbeats: {
+        acknowledgedSince(sinceMs) {
+          const index = device.beats.findIndex((sentMs) => sentMs >= sinceMs);
+          return index < 0 ? null : { sequence: index + 1, bootId, at: new Date(clock.nowMs()).toISOString() };
+        },
+        wake() {
+          if (device.beating) device.beats.push(clock.monotonicMs());
+        },
       },
       freeBytes: () => Promise.resolve(device.free),
-      clock,
-      log,
-      onChange: () => {},
-      turned: () => {},
+      wake: () => this.loop.wake(),
     });
+    const updater = new UpdaterMonitor({ ...common, awayAfterMs: DEFAULT_BOUNDS.updaterAwayAfterMs });
+    this.loop = new IntentLoop({ ...common, reconcilers: [upgrades], updater, onChange() {}, onProgress() {} });
     bus.onStatus(({ kind }) => {
-      if (kind === "connected") this.loop.forget();
+      if (kind === "connected") this.loop.invalidate();
     });
-    const { signal } = this.#ending;
-    this.#running = Promise.all([intents.run(signal), this.loop.run(signal)]);
+    this.#running = this.loop.run(this.#ending.signal);
   }
 
   /** Ends it, as a kill does: nothing is said. */

@@ -3,12 +3,10 @@
  *
  * @module
  */
-import { type Ownership, podmanName } from "../../agent/workloads/container_labels.ts";
-import { containerSpec, specDigests } from "../../agent/workloads/container_spec.ts";
-import type { HeldEntry, HeldState } from "../../agent/workloads/desired_state.ts";
-import { readWorkload } from "../../agent/workloads/desired_workload.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { EngineContainer } from "../../agent/podman/port.ts";
+import { containerSpec, type Ownership, podmanName, specDigests } from "../../agent/workloads/container_labels.ts";
+import { type HeldEntry, type HeldState, readWorkload } from "../../agent/workloads/desired_state.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { DEVICE_ID, uuidOf } from "./agent_samples.ts";
 
 /** Image of the samples. */

@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { Blockers } from "../../agent/blockers.ts";
+import { Blockers } from "../../agent/reporting/blockers.ts";
 import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
-import { MutationGate } from "../../agent/mutation_gate.ts";
+import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -36,11 +36,11 @@ export class WorkloadLife {
       exposedBinds: world.exposedBinds,
       gate: this.gate,
       held: () => world.held,
-      board: { show: (views) => this.#show(views) },
+      statuses: { show: (views) => this.#show(views) },
       blockers: this.blockers,
       clock: world.clock,
       log: silentLogger,
-      memory: { random: () => 0.99 },
+      backoff: { random: () => 0.99 },
       resyncMs: WORKLOAD_RESYNC_MS,
       kept: {
         read: () => Promise.resolve(world.kept),
@@ -48,7 +48,7 @@ export class WorkloadLife {
       },
       unusedImages: UNUSED_IMAGES_KEPT,
       provenMs: CONTAINER_PROVEN_MS,
-      turned: () => {},
+      onProgress: () => {},
     });
     this.ended = this.loop.run(this.#ending.signal);
     this.ended.catch(() => {});
@@ -130,7 +130,7 @@ export class WorkloadWorld {
   /** Desires entries, as a whole snapshot does. */
   desire(entries: readonly HeldEntry[], changes: Partial<HeldState> = {}): void {
     this.held = heldOf(entries, changes);
-    this.#life?.loop.poke();
+    this.#life?.loop.wake();
   }
 
   /** Names of what runs. */

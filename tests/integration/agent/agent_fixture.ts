@@ -4,19 +4,18 @@
  * @module
  */
 import { type AgentConfig, agentConfig } from "../../../agent/config.ts";
-import type { DeviceFacts } from "../../../agent/device_facts.ts";
-import type { AgentPorts } from "../../../agent/agent_ports.ts";
+import type { DeviceFacts } from "../../../agent/reporting/device_info.ts";
 import { runAgent } from "../../../agent/run_agent.ts";
-import type { Session } from "../../../agent/session.ts";
+import type { AgentPorts, Session } from "../../../agent/session.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
+import { agentUpgradeStatus } from "../../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../../contracts/codec.ts";
 import { deviceInfo, heartbeat } from "../../../contracts/device.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { agentUpgradeStatus } from "../../../contracts/agent_upgrade.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { createLogger, type Logger } from "../../../lib/log.ts";
 import { DEVICE_ID } from "../../fakes/agent_samples.ts";
 import { FakeNotifier } from "../../fakes/fake_notifier.ts";

@@ -1,6 +1,6 @@
 import { X509Certificate } from "node:crypto";
 import { assert, assertEquals } from "@std/assert";
-import { credentialsExpireAt } from "../../../agent/credential_expiry.ts";
+import { credentialsExpireAt } from "../../../agent/reporting/vitals.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
 import { tlsConfig } from "../../nats/server_config.ts";
 import { waitUntil } from "../../nats/wait_until.ts";

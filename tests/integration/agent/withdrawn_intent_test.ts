@@ -1,6 +1,5 @@
 /** An intent waits on a device, and is withdrawn while the device has no connection: a real server tells of it late. */
 import { assertEquals } from "@std/assert";
-import type { Session } from "../../../agent/session.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
@@ -16,7 +15,7 @@ import { AgentFixture } from "./agent_fixture.ts";
 
 /** The news of the connection and that of the intent race each other: one round alone may miss it. */
 const ROUNDS = 5;
-/** Questions for the updater's state, of two loops, after which each loop has had its chance to send the intent. */
+/** Updater polls after which the loop has had every chance to send the intent. */
 const POLLS = 10;
 
 /** One of the two kinds of upgrades. */
@@ -25,8 +24,6 @@ interface Kind {
   readonly bucket: BucketName;
   readonly key: (round: number) => string;
   readonly attempt: (round: number) => unknown;
-  /** Whether the intent waits. */
-  readonly waits: (session: Session) => boolean;
 }
 
 const KINDS: Readonly<Record<string, () => Kind>> = {
@@ -41,14 +38,12 @@ const KINDS: Readonly<Record<string, () => Kind>> = {
         createdAt: new Date().toISOString(),
         expiresAt: new Date(Date.now() + 3_600_000).toISOString(),
       }),
-    waits: ({ systemUpgrades }) => systemUpgrades.deferred !== undefined,
   }),
   "an agent upgrade": () => ({
     updater: new ScriptedUpdater(),
     bucket: BUCKETS.upgradeIntent,
     key: () => DEVICE_ID,
     attempt: (round) => attemptOf(round),
-    waits: ({ upgrades }) => upgrades.deferred !== undefined,
   }),
 };
 
@@ -64,7 +59,7 @@ const as = (user: string, password: string) => ({ kind: "password", user, passwo
 for (const [name, kindOf] of Object.entries(KINDS)) {
   Deno.test(`${name} that was withdrawn while the device had no connection does not begin when it is back`, () =>
     AgentFixture.use(async (fixture) => {
-      const { attempt, bucket, key, updater, waits } = kindOf();
+      const { attempt, bucket, key, updater } = kindOf();
       const server = await startNatsServer({ config: usersConfig([DEVICE_ID]) });
       const operator = await openTestBus(server, { auth: as("operator", "operator") });
       await operator.ensureBuckets(BUCKET_SPECS, 1, 1);
@@ -85,14 +80,14 @@ for (const [name, kindOf] of Object.entries(KINDS)) {
         for (let round = 1; round <= ROUNDS; round++) {
           isAway = true;
           await intents.put(key(round), bytesOf(attempt(round)));
-          await waitUntil("the intent to wait", () => waits(session));
+          await waitUntil("the intent to wait", () => session.upgrades.deferred !== undefined);
           await server.reload(usersConfig([]));
           await waitUntil("the loss of the connection", () => !session.bus.connected);
           await intents.delete(key(round));
           isAway = false;
           await server.reload(usersConfig([DEVICE_ID]));
           await waitUntil("the connection", () => session.bus.connected);
-          await waitUntil("the end of the wait", () => !waits(session));
+          await waitUntil("the end of the wait", () => session.upgrades.deferred === undefined);
           const until = polls + POLLS;
           await waitUntil("further turns", () => polls >= until);
           assertEquals([round, updater.requests], [round, 0]);

@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { SystemIntentWatch } from "../../../agent/upgrade/system_intent_watch.ts";
+import { IntentCache } from "../../../agent/upgrade/intent_loop.ts";
+import { systemIntentSource } from "../../../agent/upgrade/system_upgrades.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import {
   COMMAND_NAME_MAX_CHARS,
@@ -179,25 +180,19 @@ Deno.test("an agent keeps as many intents as its limit says", async () => {
   };
   for (let index = 0; index < SYSTEM_INTENTS_MAX - 1; index++) await write(index);
   const ending = new AbortController();
-  const watch = new SystemIntentWatch({
-    deviceId: "device-1",
-    bind: () => Promise.resolve(bucket),
-    clock,
-    log: silentLogger,
-    onChange: () => {},
-  });
-  const running = watch.run(ending.signal);
+  const watch = new IntentCache(systemIntentSource("device-1", operator), { clock, log: silentLogger, wake() {} });
+  const running = watch.informer.run(ending.signal);
   const counts: number[] = [];
   for (const index of [-1, SYSTEM_INTENTS_MAX, SYSTEM_INTENTS_MAX + 1]) {
     if (index >= 0) await write(index);
     await clock.advance(1_000);
-    counts.push(watch.intents.length);
+    counts.push(watch.all.length);
   }
   assertEquals(counts, [SYSTEM_INTENTS_MAX - 1, SYSTEM_INTENTS_MAX, SYSTEM_INTENTS_MAX]);
   // Room again: the one that was left out comes.
   await bucket.delete(systemUpgradeKey("device-1", runUid(0)));
   await clock.advance(5_000);
-  assertEquals(watch.intents.at(-1)?.runId, runUid(SYSTEM_INTENTS_MAX + 1));
+  assertEquals(watch.all.at(-1)?.attemptId, runUid(SYSTEM_INTENTS_MAX + 1));
   ending.abort();
   await running;
 });

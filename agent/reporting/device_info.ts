@@ -1,0 +1,145 @@
+/**
+ * Device info: the facts that are fixed while the agent runs, the updater's capabilities and the startup step. It is
+ * republished when it changes or NATS has lost it.
+ *
+ * @module
+ */
+import { deviceKey } from "../../contracts/buckets.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../../contracts/build_info.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { defined } from "../../contracts/defined.ts";
+import { DEVICE_SCHEMA, type DeviceInfo, deviceInfo } from "../../contracts/device.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
+import { type Architecture, architecture, bounded } from "../../contracts/formats.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import type { ReadinessStep } from "../../contracts/readiness.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { kernelBootId } from "../../lib/systemd/boot_id.ts";
+import { OwnDocument } from "./own_document.ts";
+
+export interface DeviceFacts {
+  readonly version: string;
+  readonly form: DeviceInfo["form"];
+  readonly arch: Architecture;
+  readonly os: DeviceInfo["os"];
+  readonly bootId: string;
+}
+
+function short(text: string): string {
+  // deno-lint-ignore no-control-regex -- control characters are what it removes
+  return bounded(text.replaceAll(/[\u0000-\u001f\u007f]+/g, " ").trim(), SHORT_TEXT_MAX_CHARS);
+}
+
+export function parseOsRelease(text: string): { readonly name: string; readonly version: string } {
+  const value = (key: string): string | undefined => {
+    const line = new RegExp(`^${key}=(?:"([^"\\n]*)"|'([^'\\n]*)'|([^\\s"']*))[ \\t]*$`, "m").exec(text);
+    return line?.[1] ?? line?.[2] ?? line?.[3];
+  };
+  return { name: short(value("ID") ?? value("NAME") ?? "linux"), version: short(value("VERSION_ID") ?? "") };
+}
+
+async function readText(path: string): Promise<string> {
+  try {
+    return await Deno.readTextFile(path);
+  } catch {
+    // These files are informational; a device works without them.
+    return "";
+  }
+}
+
+function form(): DeviceInfo["form"] {
+  return BUILD_FORM === "compiled" || BUILD_FORM === "script" ? BUILD_FORM : "source";
+}
+
+/** The boot ID in the kernel's format (systemd's `%b` omits the dashes), or `unknown` if it is empty. */
+export function normalBootId(text: string): string {
+  const id = short(kernelBootId(text));
+  return id === "" ? "unknown" : id;
+}
+
+/**
+ * @param bootId Passed by whoever started the agent. Without it `/proc` is read, which Deno allows only with all
+ * permissions
+ * @throws {FleetError} `E_DECODE` on an unsupported architecture
+ */
+export async function readDeviceFacts(bootId?: string): Promise<DeviceFacts> {
+  return {
+    version: BUILD_VERSION,
+    form: form(),
+    arch: architecture(Deno.build.arch, "arch"),
+    os: { ...parseOsRelease(await readText("/etc/os-release")), kernel: short(Deno.osRelease()) },
+    bootId: normalBootId(bootId ?? await readText("/proc/sys/kernel/random/boot_id")),
+  };
+}
+
+/** The parts of the device info that can change. */
+interface DeviceInfoState {
+  readonly step: ReadinessStep;
+  readonly blocked?: string | undefined;
+  readonly updater?: DeviceInfo["updater"];
+  readonly binarySha256?: string | undefined;
+}
+
+interface DeviceInfoOptions {
+  readonly deviceId: string;
+  readonly facts: DeviceFacts;
+  readonly runsContainers: boolean;
+  readonly bucket: KvBucket;
+  readonly clock: Clock;
+  readonly rereadMs: number;
+}
+
+export class DeviceInfoPublisher {
+  readonly #options: DeviceInfoOptions;
+  readonly #document: OwnDocument<DeviceInfo>;
+  readonly #startedAt: string;
+
+  constructor(options: DeviceInfoOptions) {
+    const { bucket, clock, deviceId, rereadMs } = options;
+    this.#options = options;
+    this.#startedAt = new Date(clock.nowMs()).toISOString();
+    this.#document = new OwnDocument({
+      bucket,
+      key: deviceKey(deviceId),
+      decoder: deviceInfo,
+      maxBytes: DEVICE_DOCUMENT_MAX_BYTES,
+      rereadMs,
+      clock,
+    });
+  }
+
+  invalidate(): void {
+    this.#document.invalidate();
+  }
+
+  /**
+   * Publishes the device info if it changed. After a write conflict the next call tries again.
+   *
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async publish(state: DeviceInfoState): Promise<void> {
+    const present = await this.#document.read();
+    const info = this.#info(state, present?.updatedAt ?? "");
+    if (present !== null && canonicalJson(present) === canonicalJson(info)) return;
+    await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
+  }
+
+  #info({ step, binarySha256, blocked, updater }: DeviceInfoState, updatedAt: string): DeviceInfo {
+    const { deviceId, facts, runsContainers } = this.#options;
+    return {
+      schema: DEVICE_SCHEMA,
+      deviceId,
+      agentVersion: facts.version,
+      form: facts.form,
+      arch: facts.arch,
+      os: facts.os,
+      workloads: { enabled: runsContainers, schema: DESIRED_ENTRY_SCHEMA_NEWEST },
+      step,
+      ...defined({ updater, binarySha256, blocked }),
+      bootId: facts.bootId,
+      startedAt: this.#startedAt,
+      updatedAt,
+    };
+  }
+}

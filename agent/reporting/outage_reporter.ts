@@ -1,0 +1,64 @@
+/**
+ * Logs the state of the NATS connection. An outage takes a few lines, however long it lasts.
+ *
+ * @module
+ */
+import { OUTAGE_ERRORS_TOLD_MAX } from "../../contracts/limits.ts";
+import type { BusStatus } from "../../lib/bus/port.ts";
+import type { Logger } from "../../lib/log.ts";
+
+export class OutageReporter {
+  readonly #log: Logger;
+  readonly #setStatus: (text: string) => void;
+  /** Errors logged during this outage; null while connected. */
+  #reported: Set<string> | null = null;
+  #suppressed = 0;
+
+  /** @param setStatus Receives a one-line status for the service manager */
+  constructor(log: Logger, setStatus: (text: string) => void) {
+    this.#log = log;
+    this.#setStatus = setStatus;
+  }
+
+  onStatus(status: BusStatus): void {
+    switch (status.kind) {
+      case "connected":
+        this.#reported = null;
+        this.#log.info("NATS is connected", {
+          server: status.server,
+          suppressed: this.#suppressed === 0 ? undefined : this.#suppressed,
+        });
+        this.#suppressed = 0;
+        return this.#setStatus("connected to NATS");
+      case "disconnected":
+      case "reconnecting":
+        return this.#begin();
+      case "closed":
+        return this.#log.error("NATS was given up by its client, the agent begins anew");
+      case "auth-error":
+      case "error":
+        return this.#error(status.kind, status.message);
+    }
+  }
+
+  #begin(): void {
+    if (this.#reported !== null) return;
+    this.#reported = new Set();
+    this.#log.warn("NATS is away");
+    this.#setStatus("NATS is away, workloads go on");
+  }
+
+  #error(kind: "auth-error" | "error", message: string): void {
+    const reported = this.#reported;
+    const summary = kind === "auth-error" ? "NATS refuses the login" : "NATS reports an error";
+    // Outside an outage, only immediate repeats are suppressed.
+    if (reported === null) return this.#log.state("nats-error", summary, { error: message }, "warn");
+    const text = `${kind} ${message}`;
+    if (reported.has(text) || reported.size >= OUTAGE_ERRORS_TOLD_MAX) {
+      this.#suppressed++;
+      return;
+    }
+    reported.add(text);
+    this.#log.warn(summary, { error: message });
+  }
+}

@@ -1,0 +1,158 @@
+/**
+ * The device's health as heartbeats report it: disk space, clock skew, restarts and expiring credentials.
+ *
+ * @module
+ */
+import { X509Certificate } from "node:crypto";
+import { statfs } from "node:fs/promises";
+import { defined } from "../../contracts/defined.ts";
+import type { Heartbeat } from "../../contracts/device.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { BINARIES_LISTED_MAX, CA_BUNDLE_MAX_BYTES, SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { readGuardedFile } from "../../lib/config/read_config.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import type { AgentConfig } from "../config.ts";
+
+export type Vitals = Heartbeat["vitals"];
+
+interface VitalsSource {
+  /** Prefix of all managed paths. */
+  readonly root: string;
+  readonly paths: ManagedPaths;
+  /** Device clock minus server clock, in ms; null while unknown. */
+  readonly clockSkewMs: number | null;
+  readonly restarts: number | undefined;
+  readonly credentialsExpireAt: string | undefined;
+  /** Whether the NATS login crosses the network unencrypted. */
+  readonly loginInClear: boolean;
+}
+
+/** File systems that stop upgrades or logging when they fill up. */
+const MOUNT_POINTS = ["/usr", "/var", "/boot", "/boot/firmware"];
+
+/** Bytes available to an unprivileged process on the file system of a path; null if unknown. */
+export async function freeBytes(path: string): Promise<number | null> {
+  try {
+    const { bavail, bsize } = await statfs(path);
+    return bavail * bsize;
+  } catch {
+    return null;
+  }
+}
+
+/** Total size of the managed binaries; null if their directory cannot be read. */
+export async function binariesBytes(directory: string): Promise<number | null> {
+  let bytes = 0;
+  let listed = 0;
+  try {
+    for await (const { name, isFile } of Deno.readDir(directory)) {
+      if (++listed > BINARIES_LISTED_MAX) break;
+      if (isFile) bytes += (await Deno.lstat(`${directory}/${name}`)).size;
+    }
+    return bytes;
+  } catch {
+    // A binary may have been replaced during the listing; the next heartbeat will have the total.
+    return null;
+  }
+}
+
+/**
+ * Describes a problem with the agent's state disk, or returns null. Many file systems turn read-only after an error;
+ * opening the lock file for writing detects that without writing anything.
+ */
+export async function diskProblem(
+  fs: Pick<FileSystem, "openExisting">,
+  { agentLock, agentStateDirectory }: Pick<ManagedPaths, "agentLock" | "agentStateDirectory">,
+): Promise<string | null> {
+  try {
+    await (await fs.openExisting(agentLock))?.close();
+    return null;
+  } catch (error) {
+    if (isFleetError(error, "E_FS_EROFS")) return `${agentStateDirectory} is on a read-only disk: no upgrade can begin`;
+    if (isFleetError(error, "E_FS_EIO")) return `${agentStateDirectory} cannot be read: the disk fails`;
+    return null;
+  }
+}
+
+/** Omits whatever cannot be read: a missing number must never cost a heartbeat. */
+export async function gatherVitals(source: VitalsSource): Promise<Vitals> {
+  const { clockSkewMs, credentialsExpireAt, loginInClear, paths, restarts, root } = source;
+  const free: Record<string, number> = {};
+  for (const mountPoint of MOUNT_POINTS) {
+    const bytes = await freeBytes(`${root}${mountPoint}`);
+    if (bytes !== null) free[mountPoint] = bytes;
+  }
+  return defined({
+    freeBytes: free,
+    binariesBytes: await binariesBytes(paths.binariesDirectory) ?? undefined,
+    clockSkewMs: clockSkewMs === null ? undefined : Math.round(clockSkewMs),
+    restarts,
+    credentialsExpireAt,
+    rssBytes: Deno.memoryUsage().rss,
+    loginInClear: loginInClear || undefined,
+  });
+}
+
+/** Anchored at a word start: otherwise a long text without a dot would take quadratic time. */
+const JWT_REGEXP = /(?<![A-Za-z0-9_-])[A-Za-z0-9_-]+\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+/;
+
+/** Earliest expiry of the certificates in a PEM text, in ms since the epoch; null if there are none. */
+export function certificatesExpireMs(pem: string): number | null {
+  const ends = certificatesIn(pem).flatMap((block) => {
+    try {
+      return [new X509Certificate(block).validToDate.getTime()];
+    } catch {
+      return [];
+    }
+  });
+  return ends.length === 0 ? null : Math.min(...ends);
+}
+
+/** Expiry of the first JWT in a token or credentials file, in ms since the epoch; null if there is none. */
+export function tokenExpiresMs(text: string): number | null {
+  const payload = JWT_REGEXP.exec(text)?.[1];
+  if (payload === undefined) return null;
+  try {
+    const base64 = payload.replaceAll("-", "+").replaceAll("_", "/");
+    const claims: unknown = JSON.parse(atob(base64));
+    if (typeof claims !== "object" || claims === null || !("exp" in claims)) return null;
+    const { exp } = claims;
+    return typeof exp === "number" && Number.isFinite(exp) && exp > 0 ? exp * 1_000 : null;
+  } catch {
+    return null;
+  }
+}
+
+async function expiryOf(
+  path: string | undefined,
+  maxBytes: number,
+  read: (text: string) => number | null,
+): Promise<number[]> {
+  if (path === undefined) return [];
+  try {
+    const bytes = await readGuardedFile(path, { what: "the file", maxBytes, forbiddenMode: 0 });
+    const endMs = read(writtenText(bytes));
+    return endMs === null ? [] : [endMs];
+  } catch {
+    // An unusable file is reported when the agent connects.
+    return [];
+  }
+}
+
+/**
+ * Earliest expiry of the configured certificates and credentials, if any. Heartbeats report it so that it is noticed
+ * weeks before the device drops off.
+ */
+export async function credentialsExpireAt({ nats }: Pick<AgentConfig, "nats">): Promise<string | undefined> {
+  const ends = [
+    ...await expiryOf(nats.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),
+    ...await expiryOf(nats.tokenFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
+    ...await expiryOf(nats.credentialsFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
+  ];
+  const endMs = Math.min(...ends);
+  // Years after 9999 do not fit the timestamp format.
+  return Number.isFinite(endMs) && endMs < 253_402_300_800_000 ? new Date(endMs).toISOString() : undefined;
+}

@@ -1,0 +1,135 @@
+/**
+ * What all startup steps share: progress reporting (`STATUS=`, log and device info), the retry window, and the error
+ * that names the failed step.
+ *
+ * @module
+ */
+import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { formatReadinessStatus, type ReadinessStep } from "../../contracts/readiness.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { Notifier } from "../../lib/systemd/notify.ts";
+
+interface ReadinessState {
+  readonly step: ReadinessStep;
+  /** What the step is waiting for, if anything. */
+  readonly blocked?: string;
+}
+
+export class ReadinessReporter {
+  readonly #notifier: Pick<Notifier, "notify">;
+  readonly #log: Logger;
+  #state: ReadinessState = { step: "config" };
+
+  constructor(notifier: Pick<Notifier, "notify">, log: Logger) {
+    this.#notifier = notifier;
+    this.#log = log;
+  }
+
+  get state(): ReadinessState {
+    return this.#state;
+  }
+
+  async enter(step: ReadinessStep, message: string): Promise<void> {
+    this.#state = { step };
+    this.#log.debug("startup step", { step });
+    await this.#notifier.notify({ status: formatReadinessStatus(step, message) });
+  }
+
+  /** @param leftMs How much longer the step will retry; null for indefinitely */
+  async wait(step: ReadinessStep, error: unknown, leftMs: number | null): Promise<void> {
+    const why = bounded(errorText(error));
+    this.#state = { step, blocked: why };
+    this.#log.state("startup", "startup waits", { step, why }, "warn");
+    const rest = leftMs === null ? "waiting" : `trying for ${Math.ceil(leftMs / 1_000)} s more`;
+    await this.#notifier.notify({ status: formatReadinessStatus(step, `${why}, ${rest}`) });
+  }
+
+  ready(): void {
+    this.#state = { step: "ready" };
+  }
+
+  /** Sets the final status, which the service manager keeps after the process exits. */
+  async fail(step: ReadinessStep, error: unknown): Promise<void> {
+    const why = bounded(errorText(error));
+    this.#state = { step, blocked: why };
+    await this.#notifier.notify({ status: formatReadinessStatus(step, why) });
+  }
+}
+
+interface RetryWindowOptions {
+  readonly windowMs: number;
+  /** Pause between attempts. */
+  readonly pauseMs: number;
+  readonly clock: Clock;
+  readonly reporter: ReadinessReporter;
+}
+
+/** The total time that startup may spend on NATS and Podman, across all steps. Other waits do not count. */
+export class RetryWindow {
+  readonly #options: RetryWindowOptions;
+  #leftMs: number;
+
+  constructor(options: RetryWindowOptions) {
+    this.#options = options;
+    this.#leftMs = options.windowMs;
+  }
+
+  get leftMs(): number {
+    return Math.max(0, this.#leftMs);
+  }
+
+  /** Charges the duration of `work` to the window. */
+  async spend<T>(work: () => Promise<T>): Promise<T> {
+    const { clock } = this.#options;
+    const startedMs = clock.monotonicMs();
+    try {
+      return await work();
+    } finally {
+      this.#leftMs -= clock.monotonicMs() - startedMs;
+    }
+  }
+
+  /**
+   * Retries a step until it succeeds or the window runs out, with a last attempt at the very end.
+   *
+   * @throws {StartupError} the last failure, of class `environment`: an outage says nothing about this binary
+   */
+  async retry<T>(step: ReadinessStep, work: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    const { clock, pauseMs, reporter } = this.#options;
+    while (true) {
+      signal.throwIfAborted();
+      try {
+        return await this.spend(work);
+      } catch (error) {
+        signal.throwIfAborted();
+        if (!isFleetError(error)) throw error;
+        if (this.#leftMs <= 0) throw new StartupError(step, error.message, "environment", error);
+        await reporter.wait(step, error, this.#leftMs);
+        await this.spend(() => clock.sleep(Math.min(pauseMs, this.leftMs), signal));
+      }
+    }
+  }
+}
+
+/** Why the agent did not become READY. Class `environment` exits with 75, any other with 1. */
+export class StartupError extends FleetError {
+  readonly step: ReadinessStep;
+
+  constructor(step: ReadinessStep, message: string, failureClass: FailureClass, cause?: unknown) {
+    super(message, {
+      code: "E_NOT_READY",
+      retry: failureClass === "environment" ? "transient" : "permanent",
+      failureClass,
+      cause,
+    });
+    this.step = step;
+  }
+}
+
+/** Attributes a `FleetError` to a step; other errors pass through. */
+export function startupErrorOf(step: ReadinessStep, error: unknown): unknown {
+  if (error instanceof StartupError || !isFleetError(error)) return error;
+  return new StartupError(step, errorText(error), error.failureClass, error);
+}

@@ -1,0 +1,28 @@
+import { assertEquals, assertRejects } from "@std/assert";
+import { FleetError } from "../../contracts/errors.ts";
+import { silentLogger } from "../../lib/log.ts";
+import { silentNotifier } from "../../lib/systemd/notify.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
+
+/** Tries a step that works from a moment on. @returns when it was tried last, and how that ended */
+async function triedUntil(worksAtMs: number): Promise<readonly [number, string]> {
+  const clock = new FakeClock();
+  const reporter = new ReadinessReporter(silentNotifier, silentLogger);
+  const window = new RetryWindow({ windowMs: 10_500, pauseMs: 1_000, clock, reporter });
+  let triedAtMs = -1;
+  const trying = window.retry("buckets", () => {
+    triedAtMs = clock.monotonicMs();
+    if (triedAtMs >= worksAtMs) return Promise.resolve("done");
+    return Promise.reject(new FleetError("Cannot bind", { code: "E_BUS_NO_BUCKET", retry: "transient" }));
+  }, new AbortController().signal);
+  trying.catch(() => {});
+  await clock.advance(20_000);
+  if (triedAtMs >= worksAtMs) return [triedAtMs, await trying];
+  return [triedAtMs, (await assertRejects(() => trying, StartupError)).failureClass];
+}
+
+Deno.test("RetryWindow.retry() tries a last time at the end of its window", async () => {
+  assertEquals(await triedUntil(10_500), [10_500, "done"]);
+  assertEquals(await triedUntil(10_501), [10_500, "environment"]);
+});

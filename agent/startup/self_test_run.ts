@@ -1,0 +1,186 @@
+/**
+ * `fleet-agent --self-test`: runs the startup checks with the real configuration while the live agent keeps working. It
+ * takes no lock, starts no loop, and publishes and changes nothing.
+ *
+ * @module
+ */
+import type { SelfTestCheck, SelfTestReport } from "../../contracts/agent_upgrade.ts";
+import { desiredStateFilter, deviceKey, generationKey } from "../../contracts/buckets.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { silentLogger } from "../../lib/log.ts";
+import { silentNotifier } from "../../lib/systemd/notify.ts";
+import type { AgentConfig } from "../config.ts";
+import type { ContainerEngine } from "../podman/port.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+import type { UpdaterClient } from "../upgrade/updater_client.ts";
+import { type AgentBuckets, clockProblem, connectNats, type Connector, openBuckets } from "./connect_nats.ts";
+import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
+
+interface SelfTestPorts {
+  readonly facts: Pick<DeviceFacts, "version" | "arch" | "form">;
+  readonly clock: Clock;
+  readonly loadConfig: () => Promise<AgentConfig>;
+  readonly connector: (config: AgentConfig) => Connector;
+  readonly updater: (config: AgentConfig) => UpdaterClient;
+  /** Null when the agent manages no workloads. */
+  readonly engine: (config: AgentConfig) => ContainerEngine | null;
+}
+
+/** What a check passes on to later ones. */
+interface Context {
+  config?: AgentConfig;
+  bus?: Bus;
+  buckets?: AgentBuckets;
+}
+
+/** Undefined if the check passed. */
+type Result = Pick<SelfTestCheck, "result" | "reason"> | void;
+
+interface Check {
+  readonly name: string;
+  /** Checks that must have passed first. */
+  readonly needs: readonly string[];
+  run(context: Context, ports: SelfTestPorts, signal: AbortSignal): Promise<Result>;
+}
+
+function need<T>(value: T | undefined): T {
+  if (value === undefined) throw new Error("a check ran without its prerequisite");
+  return value;
+}
+
+/** In startup order. */
+const CHECKS: readonly Check[] = [
+  {
+    name: "config",
+    needs: [],
+    async run(context, { loadConfig }) {
+      context.config = await loadConfig();
+    },
+  },
+  {
+    name: "podman",
+    needs: ["config"],
+    async run(context, { engine }, signal) {
+      const podman = engine(need(context.config));
+      if (podman === null) return { result: "skipped", reason: "Podman is not enabled" };
+      await podman.version(signal);
+      return undefined;
+    },
+  },
+  {
+    name: "clock",
+    needs: [],
+    run(_context, { clock }) {
+      const problem = clockProblem(clock.nowMs());
+      return problem === null ? Promise.resolve() : Promise.reject(problem);
+    },
+  },
+  { name: "nats", needs: ["config"], run: checkNats },
+  {
+    name: "buckets",
+    needs: ["nats"],
+    async run(context) {
+      context.buckets = await openBuckets(need(context.bus));
+    },
+  },
+  { name: "keys", needs: ["buckets"], run: readKeys },
+  {
+    name: "updater",
+    needs: ["config"],
+    async run(context, { updater }, signal) {
+      await updater(need(context.config)).status(SOCKET_STATUS_TIMEOUT_MS, signal);
+    },
+  },
+  {
+    name: "snapshot",
+    needs: ["buckets"],
+    async run(context) {
+      const { desiredState } = need(context.buckets);
+      await snapshotMap(desiredState, desiredStateFilter(need(context.config).deviceId));
+    },
+  },
+];
+
+async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
+  const config = need(context.config);
+  const reporter = new ReadinessReporter(silentNotifier, silentLogger);
+  const { natsRetryWindowMs: windowMs, startupRetryMs: pauseMs } = config.bounds;
+  const window = new RetryWindow({ windowMs, pauseMs, clock: ports.clock, reporter });
+  const connect = ports.connector(config);
+  context.bus = await connectNats({ connect, window, reporter, clock: ports.clock }, signal);
+}
+
+/** Checks that the device may read its own keys, whether or not they exist. */
+async function readKeys(context: Context): Promise<void> {
+  const { deviceId } = need(context.config);
+  const { desiredState, deviceInfo, upgradeIntent, upgradeStatus } = need(context.buckets);
+  await Promise.all([
+    desiredState.get(generationKey(deviceId)),
+    deviceInfo.get(deviceKey(deviceId)),
+    upgradeIntent.get(deviceKey(deviceId)),
+    upgradeStatus.get(deviceKey(deviceId)),
+  ]);
+}
+
+/** Anything but an environment failure is blamed on this version. */
+function classOf(error: unknown): FailureClass {
+  return isFleetError(error) && error.failureClass === "environment" ? "environment" : "version";
+}
+
+function reasonOf(error: unknown): string {
+  const step = error instanceof StartupError && error.step !== "nats" ? `${error.step}: ` : "";
+  return bounded(`${step}${errorText(error)}`.toWellFormed());
+}
+
+async function runCheck(
+  check: Check,
+  context: Context,
+  failed: ReadonlySet<string>,
+  ports: SelfTestPorts,
+  signal: AbortSignal,
+): Promise<SelfTestCheck> {
+  const { name } = check;
+  const missing = check.needs.find((need) => failed.has(need));
+  if (missing !== undefined) return { name, result: "skipped", reason: `${missing} is not there`, durationMs: 0 };
+  const startedMs = ports.clock.monotonicMs();
+  const durationMs = () => Math.round(ports.clock.monotonicMs() - startedMs);
+  try {
+    const result = await check.run(context, ports, signal);
+    return { name, result: "ok", durationMs: durationMs(), ...result };
+  } catch (error) {
+    signal.throwIfAborted();
+    return { name, result: "failed", reason: reasonOf(error), failureClass: classOf(error), durationMs: durationMs() };
+  }
+}
+
+/** Runs all checks, skipping those whose prerequisites failed. */
+export async function selfTestRun(ports: SelfTestPorts, signal: AbortSignal): Promise<SelfTestReport> {
+  const context: Context = {};
+  const checks: SelfTestCheck[] = [];
+  const missing = new Set<string>();
+  try {
+    for (const check of CHECKS) {
+      const done = await runCheck(check, context, missing, ports, signal);
+      checks.push(done);
+      if (done.result === "failed" || (done.result === "skipped" && check.needs.some((name) => missing.has(name)))) {
+        missing.add(check.name);
+      }
+    }
+  } finally {
+    await context.bus?.close();
+  }
+  const { version, arch, form } = ports.facts;
+  return {
+    schema: 1,
+    version,
+    arch,
+    ...(form === "source" ? {} : { form }),
+    passed: checks.every(({ result }) => result !== "failed"),
+    checks,
+  };
+}

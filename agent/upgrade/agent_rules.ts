@@ -1,0 +1,343 @@
+/**
+ * The pure rules of an agent upgrade, in the order in which they apply: read the intent, decide about it, interpret the
+ * updater's response, and work out the status to publish.
+ *
+ * @module
+ */
+import {
+  AGENT_UPGRADE_SCHEMA,
+  type AgentUpgradeAttempt,
+  agentUpgradeAttempt,
+  type AgentUpgradeStatus,
+  isTerminalPhase,
+  type UpgradePhase,
+} from "../../contracts/agent_upgrade.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { accepts, type Decoded, integer, object, parseJson } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { canonicalDigest } from "../../contracts/digest.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { type Architecture, bounded, instant, uuid } from "../../contracts/formats.ts";
+import { ATTEMPT_MAX_BYTES, INSTALL_RESERVE_BYTES, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import {
+  type AttemptOutcome,
+  JOURNAL_CORRUPT,
+  type TransactionView,
+  type UpdaterErrorCode,
+  type UpdaterRefusal,
+  type UpdaterResponse,
+  type UpdaterState,
+} from "../../contracts/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
+import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";
+
+/**
+ * Identifies an attempt by its UUID and content digest, so that a reused UUID is a different attempt. An intent without
+ * a valid UUID is identified by its revision.
+ */
+export function identityOf({ attemptId, attemptDigest, rejectedRevision }: {
+  readonly attemptId?: string | undefined;
+  readonly attemptDigest?: string | undefined;
+  readonly rejectedRevision?: number | undefined;
+}): string {
+  if (attemptId === undefined) return `revision ${rejectedRevision ?? "unknown"}`;
+  return `${attemptId} ${attemptDigest ?? "without digest"}`;
+}
+
+export type AgentIntent = Intent<AgentUpgradeAttempt, UpgradeReason>;
+export type ValidAgentIntent = ValidIntent<AgentUpgradeAttempt>;
+export type AgentRejection = Rejection<UpgradeReason>;
+export type IntentDecision = Decision<AgentUpgradeAttempt, UpgradeReason>;
+
+function attemptIdOf(document: unknown): string | undefined {
+  if (typeof document !== "object" || document === null || !("attemptId" in document)) return undefined;
+  return accepts(uuid, document.attemptId) ? document.attemptId : undefined;
+}
+
+/** Never throws: an unreadable value becomes an invalid intent. */
+export function readIntent(value: Uint8Array, revision: number): AgentIntent {
+  let digest: string | undefined;
+  let attemptId: string | undefined;
+  const identity = () => identityOf({ attemptId, attemptDigest: digest, rejectedRevision: revision });
+  const invalid = (reason: UpgradeReason, error: string): AgentIntent => {
+    return { kind: "invalid", identity: identity(), attemptId, revision, digest, reason, error: bounded(error) };
+  };
+  try {
+    const document = parseJson(value, { maxBytes: ATTEMPT_MAX_BYTES });
+    digest = canonicalDigest(document);
+    attemptId = attemptIdOf(document);
+    const attempt = agentUpgradeAttempt(document, "");
+    if (attempt.schema > AGENT_UPGRADE_SCHEMA) {
+      return invalid(
+        "SchemaUnsupported",
+        `schema: is ${attempt.schema}, this agent reads up to ${AGENT_UPGRADE_SCHEMA}`,
+      );
+    }
+    return { kind: "attempt", identity: identity(), attemptId, revision, digest, attempt, document };
+  } catch (error) {
+    const isUuid = digest !== undefined && isFleetError(error) && error.field === "attemptId";
+    return invalid(isUuid ? "InvalidUuid" : "InvalidIntent", errorText(error));
+  }
+}
+
+export interface IntentFacts extends DeviceTime {
+  readonly deviceId: string;
+  readonly arch: Architecture;
+  /** Null while the updater is unreachable. */
+  readonly updater: UpdaterState | null;
+  /** The status in NATS; null if it is missing or unreadable. */
+  readonly published: AgentUpgradeStatus | null;
+  /** Space for the binary; null if it is already installed, or unknown, which leaves the check to the updater. */
+  readonly freeBytes: number | null;
+}
+
+/**
+ * The first check that applies decides. There is only one status key, and it must keep showing an active or quarantined
+ * attempt, so even a rejection waits until the updater is idle.
+ */
+export function decideIntent(intent: AgentIntent, facts: IntentFacts): IntentDecision {
+  const { freeBytes, published, updater } = facts;
+  if (updater !== null && updater.transaction !== null && identityOf(updater.transaction) === intent.identity) {
+    return { kind: "known" };
+  }
+  if (published !== null && isTerminalPhase(published.phase) && identityOf(published) === intent.identity) {
+    return { kind: "answered" };
+  }
+  if (updater === null) return DEFERRALS.unavailable;
+  if (updater.busy) return DEFERRALS.busy;
+  if (updater.quarantined) return DEFERRALS.quarantined;
+  if (updater.journalProblem !== undefined) return defer("UpdaterRefused", updater.journalProblem);
+  if (intent.kind === "invalid") return { kind: "reject", rejection: policy(intent.reason, intent.error) };
+  const rejection = mismatch(intent, facts) ?? lostTransaction(intent, facts);
+  if (rejection !== undefined) return { kind: "reject", rejection };
+  const clock = clockDeferral(facts);
+  if (clock !== undefined) return clock;
+  const neededBytes = installBytes(intent.attempt);
+  if (freeBytes !== null && freeBytes < neededBytes) {
+    return defer("DiskLow", `the binary needs ${neededBytes} bytes of free space`);
+  }
+  return { kind: "forward", intent };
+}
+
+function policy(reason: UpgradeReason, error: string): AgentRejection {
+  return { reason, failureClass: "policy", error };
+}
+
+function mismatch({ attempt, digest }: ValidAgentIntent, facts: IntentFacts): AgentRejection | undefined {
+  if (attempt.deviceId !== facts.deviceId) {
+    return policy("WrongDevice", `deviceId: is ${attempt.deviceId}, this device is ${facts.deviceId}`);
+  }
+  if (attempt.arch !== facts.arch) {
+    return policy("WrongArchitecture", `arch: is ${attempt.arch}, this device is ${facts.arch}`);
+  }
+  const running = facts.updater?.transaction;
+  if (running?.attemptId === attempt.attemptId && running.attemptDigest !== digest) {
+    return policy("UuidReused", `attemptId: ${attempt.attemptId} was accepted before with other content`);
+  }
+  return undefined;
+}
+
+/** The updater accepted this attempt but has since lost its journal. Sending it again could run it twice. */
+function lostTransaction(
+  { identity }: ValidAgentIntent,
+  { published, updater }: IntentFacts,
+): AgentRejection | undefined {
+  const { transaction } = updater ?? {};
+  if (transaction === undefined || published === null || identityOf(published) !== identity) return undefined;
+  // The record left by repairing a corrupt journal does not know earlier attempts either.
+  if (transaction !== null && transaction.status.reason !== JOURNAL_CORRUPT) return undefined;
+  if (published.phase === "preparing") return undefined;
+  const error = `the updater no longer knows this attempt, which was ${published.phase}`;
+  return { reason: "TransactionLost", failureClass: "internal", error };
+}
+
+/** The free space that an attempt's binary needs. */
+export function installBytes({ artifact }: Pick<AgentUpgradeAttempt, "artifact">): number {
+  return artifact.maxBytes + INSTALL_RESERVE_BYTES;
+}
+
+export type Answer =
+  | { readonly kind: "accepted" }
+  /** The attempt ran earlier and will not run again. */
+  | { readonly kind: "replayed"; readonly outcome: AttemptOutcome }
+  | { readonly kind: "reject"; readonly rejection: AgentRejection }
+  | Deferral;
+
+const REFUSAL_REASONS: Readonly<Partial<Record<UpdaterErrorCode, UpgradeReason>>> = {
+  E_UUID_REUSED: "UuidReused",
+  E_WRONG_DEVICE: "WrongDevice",
+  E_WRONG_ARCH: "WrongArchitecture",
+  E_UNSUPPORTED_SCHEME: "UnsupportedScheme",
+  E_VERSION_SELECTED: "VersionSelected",
+  E_LINK_UNUSABLE: "LinkUnusable",
+  E_REQUEST_INVALID: "InvalidIntent",
+  E_REQUEST_TOO_LARGE: "InvalidIntent",
+};
+
+export function rejectionOfRefusal({ code, message, failureClass }: UpdaterRefusal): AgentRejection {
+  return { reason: REFUSAL_REASONS[code] ?? "UpdaterRefused", failureClass, error: message };
+}
+
+/** Interprets the updater's response to a forwarded attempt. */
+export function judgeResponse(intent: ValidAgentIntent, response: UpdaterResponse): Answer {
+  if (response.ok) {
+    const { outcome, state: { transaction } } = response;
+    if (transaction !== null && identityOf(transaction) === intent.identity) return { kind: "accepted" };
+    if (outcome !== undefined && identityOf(outcome) === intent.identity) return { kind: "replayed", outcome };
+    return DEFERRALS.wrongAnswer;
+  }
+  const { code, message, retryable } = response.error;
+  if (!retryable) return { kind: "reject", rejection: rejectionOfRefusal(response.error) };
+  const reason = code === "E_BUSY" ? "UpdaterBusy" : code === "E_QUARANTINED" ? "UpdaterQuarantined" : "UpdaterRefused";
+  return defer(reason, message);
+}
+
+export interface StatusAuthor {
+  readonly deviceId: string;
+  readonly bootId: string;
+  readonly nowMs: number;
+}
+
+/** A status written by the agent itself, for an attempt that the updater is not running. */
+function statusAt(
+  phase: UpgradePhase,
+  intent: AgentIntent,
+  { bootId, deviceId, nowMs }: StatusAuthor,
+  more: Partial<AgentUpgradeStatus>,
+): AgentUpgradeStatus {
+  const at = new Date(nowMs).toISOString();
+  const attempt = intent.kind === "attempt" ? intent.attempt : undefined;
+  return {
+    schema: AGENT_UPGRADE_SCHEMA,
+    deviceId,
+    phase,
+    startedAt: at,
+    updatedAt: at,
+    bootId,
+    transitions: [defined({ phase, at, code: more.reason })],
+    ...defined({
+      attemptId: intent.attemptId,
+      attemptDigest: intent.digest,
+      rejectedRevision: intent.attemptId === undefined ? intent.revision : undefined,
+      targetVersion: attempt?.targetVersion,
+      artifactSha256: attempt?.artifact.sha256,
+      releaseIdentity: attempt?.releaseIdentity,
+    }),
+    ...more,
+  };
+}
+
+/** Published before the attempt goes to the updater. */
+export function preparingStatus(intent: ValidAgentIntent, author: StatusAuthor): AgentUpgradeStatus {
+  return statusAt("preparing", intent, author, {});
+}
+
+export function rejectedStatus(
+  intent: AgentIntent,
+  rejection: AgentRejection,
+  author: StatusAuthor,
+): AgentUpgradeStatus {
+  const { reason, failureClass, error } = rejection;
+  return statusAt("failed", intent, author, { reason, failureClass, error: bounded(error) });
+}
+
+/** Answers a repeated intent with the outcome that the updater remembers. */
+export function replayedStatus(
+  intent: ValidAgentIntent,
+  outcome: AttemptOutcome,
+  author: StatusAuthor,
+): AgentUpgradeStatus {
+  const detail = `this attempt ended at ${outcome.at} and is not run again`;
+  return statusAt(outcome.phase, intent, author, defined({ detail, reason: outcome.reason }));
+}
+
+/** Published by an agent that the updater is stopping for a switch. */
+export function stoppingStatus(status: AgentUpgradeStatus, nowMs: number): AgentUpgradeStatus {
+  const reason: UpgradeReason = "Updater";
+  return { ...status, phase: "stopping", reason, updatedAt: new Date(nowMs).toISOString() };
+}
+
+export const LAST_DRAIN_SCHEMA = 1;
+
+/** `last-drain.json`: how long the previous agent took to drain, which its successor adds to the attempt's status. */
+export const lastDrain = object({
+  schema: integer(1, LAST_DRAIN_SCHEMA),
+  /** The attempt whose switch stopped the agent. */
+  attemptId: uuid,
+  /** From SIGTERM until mutations had finished and `stopping` was published or had failed. */
+  drainMs: integer(0),
+  at: instant,
+});
+export type LastDrain = Decoded<typeof lastDrain>;
+
+function withDrainTime(status: AgentUpgradeStatus, drain: LastDrain | null): AgentUpgradeStatus {
+  if (drain === null || drain.attemptId !== status.attemptId || status.drainMs !== undefined) return status;
+  return { ...status, drainMs: drain.drainMs };
+}
+
+export interface MirrorFacts {
+  readonly deviceId: string;
+  readonly transaction: TransactionView | null;
+  readonly published: AgentUpgradeStatus | null;
+  /** Identity of the current intent. */
+  readonly intent: string | null;
+  /** Identity of the attempt that is being sent to the updater. */
+  readonly forwarding: string | null;
+  readonly lastDrain: LastDrain | null;
+  readonly nowMs: number;
+}
+
+type MirrorDecision =
+  | { readonly kind: "nothing"; readonly why: "no-transaction" | "same" | "newer" }
+  /** The journal belongs to another device: the disk was cloned or the device renamed. */
+  | { readonly kind: "foreign"; readonly error: string }
+  | { readonly kind: "write"; readonly status: AgentUpgradeStatus };
+
+/**
+ * The status key holds one attempt. If it differs from the updater's transaction:
+ *
+ * 1. An active transaction always wins.
+ * 2. Otherwise the attempt that is being sent, or that the intent names, wins.
+ * 3. Otherwise an unfinished published status is a leftover and loses.
+ * 4. Otherwise the later start wins; both times come from this device's clock.
+ */
+function publishedIsNewer(published: AgentUpgradeStatus, status: AgentUpgradeStatus, facts: MirrorFacts): boolean {
+  const theirs = identityOf(published);
+  const ours = identityOf(status);
+  if (theirs === ours || !isTerminalPhase(status.phase)) return false;
+  if (theirs === facts.forwarding || theirs === facts.intent) return true;
+  if (ours === facts.intent || !isTerminalPhase(published.phase)) return false;
+  return Date.parse(published.startedAt) > Date.parse(status.startedAt);
+}
+
+/** Fails an announced attempt that is neither running nor wanted, because nothing else will ever finish it. */
+function endLeftover({ forwarding, intent, nowMs, published }: MirrorFacts): MirrorDecision {
+  const identity = published === null ? null : identityOf(published);
+  if (published === null || isTerminalPhase(published.phase) || identity === forwarding || identity === intent) {
+    return { kind: "nothing", why: "no-transaction" };
+  }
+  const at = new Date(nowMs).toISOString();
+  const end: Omit<AgentRejection, "detail"> = published.phase === "preparing"
+    ? policy("Withdrawn", "the intent was withdrawn before the updater had it")
+    : { reason: "TransactionLost", failureClass: "internal", error: "the updater no longer knows this attempt" };
+  const transitions = [...published.transitions, { phase: "failed", at, code: end.reason } as const];
+  return {
+    kind: "write",
+    status: { ...published, ...end, phase: "failed", updatedAt: at, transitions: transitions.slice(-TRANSITIONS_MAX) },
+  };
+}
+
+/** Decides whether to copy the updater's transaction to the status key. */
+export function decideMirror(facts: MirrorFacts): MirrorDecision {
+  const { deviceId, lastDrain, published, transaction } = facts;
+  if (transaction === null) return endLeftover(facts);
+  if (transaction.status.deviceId !== deviceId) {
+    const error = `the updater's transaction is of device ${transaction.status.deviceId}, this device is ${deviceId}`;
+    return { kind: "foreign", error };
+  }
+  const status = withDrainTime(transaction.status, lastDrain);
+  if (published === null) return { kind: "write", status };
+  if (canonicalJson(published) === canonicalJson(status)) return { kind: "nothing", why: "same" };
+  return publishedIsNewer(published, status, facts) ? { kind: "nothing", why: "newer" } : { kind: "write", status };
+}

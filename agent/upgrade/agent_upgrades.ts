@@ -1,0 +1,253 @@
+/**
+ * The agent's part in its own upgrade: announces an attempt, forwards it, and mirrors the updater's transaction to the
+ * device's single status key. The rules are in `agent_rules.ts`.
+ *
+ * @module
+ */
+import {
+  type AgentUpgradeAttempt,
+  type AgentUpgradeStatus,
+  agentUpgradeStatus,
+} from "../../contracts/agent_upgrade.ts";
+import { deviceKey } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { ARTIFACT_MAX_BYTES, SOCKET_UPGRADE_TIMEOUT_MS, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { digestFile } from "../../lib/sha256_stream.ts";
+import type { Blockers } from "../reporting/blockers.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+import { OwnDocument } from "../reporting/own_document.ts";
+import { freeBytes } from "../reporting/vitals.ts";
+import type { AgentBuckets } from "../startup/connect_nats.ts";
+import {
+  type AgentIntent,
+  type AgentRejection,
+  type Answer,
+  decideIntent,
+  decideMirror,
+  identityOf,
+  installBytes,
+  type IntentDecision,
+  judgeResponse,
+  type LastDrain,
+  preparingStatus,
+  readIntent,
+  rejectedStatus,
+  replayedStatus,
+  type StatusAuthor,
+  type ValidAgentIntent,
+} from "./agent_rules.ts";
+import { IntentReconciler, type IntentSource, type ReconcilerOptions } from "./intent_loop.ts";
+import { DEFERRALS, errorDeferral } from "./updater_client.ts";
+
+interface AgentUpgradesOptions extends ReconcilerOptions {
+  readonly facts: Pick<DeviceFacts, "arch" | "bootId">;
+  readonly buckets: Pick<AgentBuckets, "upgradeIntent" | "upgradeStatus">;
+  readonly lastDrain: LastDrain | null;
+  readonly space: Pick<InstallSpace, "freeFor">;
+  readonly blockers: Blockers;
+}
+
+/** The updater responds only when the attempt has finished, so the request runs in the background. */
+interface UpgradeRequest {
+  readonly intent: ValidAgentIntent;
+  readonly answer?: Answer;
+}
+
+export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, UpgradeReason> {
+  readonly status: OwnDocument<AgentUpgradeStatus>;
+  readonly #options: AgentUpgradesOptions;
+  #request: UpgradeRequest | null = null;
+  #mustRefresh = false;
+
+  constructor(options: AgentUpgradesOptions) {
+    const { bounds, buckets, clock, deviceId } = options;
+    super(agentIntentSource(deviceId, buckets.upgradeIntent), options);
+    this.#options = options;
+    this.status = new OwnDocument({
+      bucket: buckets.upgradeStatus,
+      key: deviceKey(deviceId),
+      decoder: agentUpgradeStatus,
+      maxBytes: STATUS_MAX_BYTES,
+      rereadMs: bounds.statusRereadMs,
+      clock,
+    });
+  }
+
+  get isActive(): boolean {
+    return this.#request !== null;
+  }
+
+  invalidate(): void {
+    this.status.invalidate();
+  }
+
+  override onUpdaterIdle(): void {
+    super.onUpdaterIdle();
+    // An intent that arrived during the transaction must not depend on the informer having seen it.
+    this.#mustRefresh = true;
+  }
+
+  /**
+   * Publishes the updater's transaction, unless NATS already has it or something newer.
+   *
+   * @returns false on a write conflict
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async mirror({ transaction }: UpdaterState): Promise<boolean> {
+    const { blockers, clock, deviceId, lastDrain, log } = this.#options;
+    const decision = decideMirror({
+      deviceId,
+      transaction,
+      lastDrain,
+      published: await this.status.read(),
+      intent: this.intents.all[0]?.identity ?? null,
+      forwarding: this.#request?.intent.identity ?? null,
+      nowMs: clock.nowMs(),
+    });
+    blockers.set("journal", decision.kind === "foreign" ? decision.error : null);
+    if (decision.kind === "foreign") {
+      log.state("mirror", "the updater's transaction belongs to another device", { error: decision.error }, "error");
+    }
+    if (decision.kind !== "write") return true;
+    if (!await this.status.write(decision.status)) return false;
+    const { attemptId, phase, reason } = decision.status;
+    log.state("mirror", "upgrade status published", { attemptId, phase, reason });
+    return true;
+  }
+
+  protected async publish(state: UpdaterState | null): Promise<boolean> {
+    const { deviceId, wake } = this.#options;
+    if (this.#mustRefresh || !this.intents.informer.hasSynced) {
+      await this.intents.refresh(deviceKey(deviceId));
+      this.#mustRefresh = false;
+    }
+    if (state !== null && !await this.mirror(state)) return false;
+    if (this.#request?.answer === undefined) return true;
+    if (await this.#settle(this.#request.intent, this.#request.answer, state)) {
+      this.#request = null;
+      wake();
+    }
+    // `state` may be older than the answer.
+    return false;
+  }
+
+  /** @returns false if the answer has yet to be published */
+  async #settle(intent: ValidAgentIntent, answer: Answer, state: UpdaterState | null): Promise<boolean> {
+    if (answer.kind === "accepted" || this.intents.all[0]?.identity !== intent.identity) return true;
+    if (answer.kind === "defer") {
+      this.holdOff(intent, answer);
+      return true;
+    }
+    // The status key belongs to the active transaction until that ends.
+    if (state === null || state.busy) return false;
+    if (answer.kind === "reject") return await this.reject(intent, answer.rejection);
+    if (!await this.status.write(replayedStatus(intent, answer.outcome, this.#author()))) return false;
+    const { attemptId, revision } = intent;
+    this.#options.log.warn("intent repeats a finished attempt", { attemptId, revision });
+    return true;
+  }
+
+  protected async decide(intent: AgentIntent, updater: UpdaterState | null): Promise<IntentDecision> {
+    if (this.#request !== null) {
+      return this.#request.intent.identity === intent.identity ? { kind: "known" } : DEFERRALS.busy;
+    }
+    const { bus, clock, deviceId, facts: { arch }, space } = this.#options;
+    const facts = { deviceId, arch, updater, published: await this.status.read(), nowMs: clock.nowMs() };
+    // Clock skew and disk space are measured only if they can change the decision.
+    const decision = decideIntent(intent, { ...facts, clockSkewMs: null, freeBytes: null });
+    if (decision.kind !== "forward") return decision;
+    const free = await space.freeFor(decision.intent.attempt);
+    return decideIntent(intent, { ...facts, clockSkewMs: await bus.clockSkewMs(), freeBytes: free });
+  }
+
+  protected async reject(intent: AgentIntent, rejection: AgentRejection): Promise<boolean> {
+    if (!await this.status.write(rejectedStatus(intent, rejection, this.#author()))) return false;
+    const { reason, error } = rejection;
+    this.#options.log.warn("intent rejected", {
+      attemptId: intent.attemptId,
+      revision: intent.revision,
+      reason,
+      error,
+    });
+    return true;
+  }
+
+  protected async send(intent: ValidAgentIntent, signal: AbortSignal): Promise<void> {
+    const { client, log, wake } = this.#options;
+    const published = await this.status.read();
+    const announced = published?.phase === "preparing" && identityOf(published) === intent.identity;
+    if (!announced && !await this.status.write(preparingStatus(intent, this.#author()))) return;
+    const { attemptId, targetVersion } = intent.attempt;
+    log.info("attempt sent to the updater", { attemptId, targetVersion });
+    this.#request = { intent };
+    void client.upgrade(intent.document, SOCKET_UPGRADE_TIMEOUT_MS, signal)
+      .then((response) => judgeResponse(intent, response), errorDeferral)
+      .then((answer) => {
+        this.#request = { intent, answer };
+        wake();
+      });
+    wake();
+  }
+
+  #author(): StatusAuthor {
+    const { clock, deviceId, facts } = this.#options;
+    return { deviceId, bootId: facts.bootId, nowMs: clock.nowMs() };
+  }
+}
+
+/** A device has one intent key, so only its newest intent counts. */
+export function agentIntentSource(deviceId: string, bucket: KvBucket): IntentSource<AgentIntent> {
+  return {
+    bucket: bucket.name,
+    bind: () => Promise.resolve(bucket),
+    filter: deviceKey(deviceId),
+    maxIntents: 1,
+    read: ({ value, revision }) => readIntent(value, revision),
+  };
+}
+
+/** Measures the disk space for an attempt's binary. */
+export class InstallSpace {
+  readonly #fs: FileSystem;
+  readonly #paths: ManagedPaths;
+  readonly #free: (path: string) => Promise<number | null>;
+  /** The last digest, so that a deferred attempt does not hash the same file on every pass. */
+  #read: { readonly path: string; readonly sizeBytes: number; readonly sha256: string } | null = null;
+
+  constructor(fs: FileSystem, paths: ManagedPaths, free = freeBytes) {
+    this.#fs = fs;
+    this.#paths = paths;
+    this.#free = free;
+  }
+
+  /**
+   * Null if unknown, or if the binary is already installed: returning to an earlier version must work on a full disk.
+   */
+  async freeFor(attempt: AgentUpgradeAttempt): Promise<number | null> {
+    const free = await this.#free(this.#paths.binariesDirectory);
+    if (free === null || free >= installBytes(attempt)) return free;
+    return await this.#isInstalled(attempt) ? null : free;
+  }
+
+  async #isInstalled({ artifact, targetVersion }: AgentUpgradeAttempt): Promise<boolean> {
+    const path = binaryPath(this.#paths, targetVersion);
+    try {
+      const info = await this.#fs.stat(path);
+      if (info?.kind !== "file" || info.sizeBytes > artifact.maxBytes) return false;
+      if (this.#read?.path !== path || this.#read.sizeBytes !== info.sizeBytes) {
+        const digest = await digestFile(this.#fs, path, { maxBytes: ARTIFACT_MAX_BYTES });
+        this.#read = digest === null ? null : { path, ...digest };
+      }
+      return this.#read?.sha256 === artifact.sha256;
+    } catch (error) {
+      // An unreadable binary has to be written again.
+      if (!isFleetError(error)) throw error;
+      return false;
+    }
+  }
+}

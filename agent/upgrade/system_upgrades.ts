@@ -1,0 +1,191 @@
+/**
+ * The agent's part in a system upgrade: forwards attempts, mirrors the updater's ledger to one status key per run, and
+ * records the first heartbeat after a success. The rules are in `system_rules.ts`.
+ *
+ * Both buckets are bound lazily, because older operators do not create them.
+ *
+ * @module
+ */
+import { BUCKETS, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { SYSTEM_INTENTS_MAX } from "../../contracts/limits_system_upgrade.ts";
+import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits_tasks.ts";
+import {
+  type FirstHeartbeat,
+  isTerminalSystemPhase,
+  type SystemUpgradeAttempt,
+  type SystemUpgradeReason,
+  type SystemUpgradeStatus,
+  systemUpgradeStatus,
+} from "../../contracts/system_upgrade.ts";
+import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import type { HeartbeatLoop } from "../reporting/heartbeat.ts";
+import { OwnDocument } from "../reporting/own_document.ts";
+import { IntentReconciler, type IntentSource, type ReconcilerOptions } from "./intent_loop.ts";
+import {
+  decideSystemIntent,
+  judgeSystemAnswer,
+  mirroredSystemStatus,
+  readSystemIntent,
+  rejectedSystemStatus,
+  type SystemAnswer,
+  type SystemIntent,
+  type SystemIntentDecision,
+  type SystemIntentFacts,
+  type SystemRejection,
+  type ValidSystemIntent,
+} from "./system_rules.ts";
+import { type Deferral, errorDeferral } from "./updater_client.ts";
+
+interface SystemUpgradesOptions extends ReconcilerOptions {
+  readonly heartbeats: Pick<HeartbeatLoop, "acknowledgedSince" | "wake">;
+  readonly freeBytes: () => Promise<SystemIntentFacts["freeBytes"]>;
+}
+
+interface Run {
+  readonly status: OwnDocument<SystemUpgradeStatus>;
+  /** When this process first saw the success, by the monotonic clock. */
+  successSeenMs?: number;
+}
+
+export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, SystemUpgradeReason> {
+  readonly #options: SystemUpgradesOptions;
+  readonly #runs = new Map<string, Run>();
+  #bucket: KvBucket | null = null;
+  #isMirrored = true;
+
+  constructor(options: SystemUpgradesOptions) {
+    super(systemIntentSource(options.deviceId, options.bus), options);
+    this.#options = options;
+  }
+
+  get isActive(): boolean {
+    return !this.#isMirrored && this.#options.bus.connected;
+  }
+
+  invalidate(): void {
+    for (const { status } of this.#runs.values()) status.invalidate();
+  }
+
+  protected async publish(state: UpdaterState | null): Promise<boolean> {
+    const status = state?.systemUpgrade;
+    const wanted = new Set([status?.runId, ...this.intents.all.map(({ identity }) => identity)]);
+    for (const runId of this.#runs.keys()) if (!wanted.has(runId)) this.#runs.delete(runId);
+    this.#isMirrored = status === undefined || await this.#mirror(status);
+    return true;
+  }
+
+  /** @returns whether nothing more will have to be published for this run */
+  async #mirror(status: SystemUpgradeStatus): Promise<boolean> {
+    const { clock, deviceId, log } = this.#options;
+    if (status.deviceId !== deviceId) {
+      // The disk was cloned or the device renamed.
+      log.state("system-mirror", "the ledger belongs to another device", { deviceId: status.deviceId }, "error");
+      return true;
+    }
+    const run = await this.#run(status.runId);
+    const published = await run.status.read();
+    const succeeded = status.phase === "succeeded";
+    const heartbeat = succeeded ? this.#firstHeartbeat(run, published ?? status) : null;
+    const wanted = mirroredSystemStatus({ status, published, heartbeat, nowMs: clock.nowMs() });
+    if (wanted !== null && !await this.#write(wanted)) return false;
+    const current = wanted ?? published;
+    return succeeded ? current === null || current.firstHeartbeat !== undefined : isTerminalSystemPhase(status.phase);
+  }
+
+  /** The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. */
+  #firstHeartbeat(run: Run, { phase, firstHeartbeat }: SystemUpgradeStatus): FirstHeartbeat | null {
+    if (phase !== "succeeded" || firstHeartbeat !== undefined) return null;
+    const { clock, heartbeats } = this.#options;
+    run.successSeenMs ??= clock.monotonicMs();
+    const heartbeat = heartbeats.acknowledgedSince(run.successSeenMs);
+    if (heartbeat === null) heartbeats.wake();
+    return heartbeat;
+  }
+
+  protected async decide(
+    intent: SystemIntent,
+    updater: UpdaterState | null,
+    lastDeferral: Deferral | undefined,
+  ): Promise<SystemIntentDecision> {
+    const { bus, clock, deviceId, freeBytes } = this.#options;
+    const run = await this.#run(intent.identity);
+    const published = await run.status.read();
+    const facts = { deviceId, updater, published, lastDeferral, nowMs: clock.nowMs() };
+    // Clock skew and disk space are measured only if they can change the decision.
+    const decision = decideSystemIntent(intent, { ...facts, clockSkewMs: null, freeBytes: { usr: null, var: null } });
+    if (decision.kind === "answered" && published !== null) {
+      // An earlier run's success is not mirrored, but needs its heartbeat too.
+      const firstHeartbeat = this.#firstHeartbeat(run, published);
+      if (firstHeartbeat !== null) await run.status.write({ ...published, firstHeartbeat });
+    }
+    if (decision.kind === "known" || decision.kind === "answered") return decision;
+    return decideSystemIntent(intent, { ...facts, clockSkewMs: await bus.clockSkewMs(), freeBytes: await freeBytes() });
+  }
+
+  protected async reject(intent: SystemIntent, rejection: SystemRejection): Promise<void> {
+    const { clock, deviceId } = this.#options;
+    await this.#write(rejectedSystemStatus(intent, rejection, { deviceId, nowMs: clock.nowMs() }));
+  }
+
+  protected async send(intent: ValidSystemIntent, signal: AbortSignal): Promise<void> {
+    const { log, wake } = this.#options;
+    log.info("system attempt sent to the updater", { runId: intent.identity });
+    const answer = await this.#ask(intent, signal);
+    if (answer.kind === "defer") return this.holdOff(intent, answer);
+    wake();
+    if (answer.kind === "status") await this.#write(answer.status);
+    else await this.reject(intent, answer.rejection);
+  }
+
+  async #ask({ attempt, document }: ValidSystemIntent, signal: AbortSignal): Promise<SystemAnswer> {
+    const { bus, client, clock } = this.#options;
+    try {
+      const response = await client.systemUpgrade(document, SOCKET_STATUS_TIMEOUT_MS, signal);
+      const skewMs = response.ok ? null : await bus.clockSkewMs();
+      const isValid = skewMs !== null && Date.parse(attempt.expiresAt) > clock.nowMs() - skewMs;
+      return judgeSystemAnswer(attempt.runId, response, isValid);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!isFleetError(error)) throw error;
+      return errorDeferral(error);
+    }
+  }
+
+  /** @returns false on a write conflict; the next pass tries again */
+  async #write(status: SystemUpgradeStatus): Promise<boolean> {
+    const { runId, phase, reason, error } = status;
+    const written = await (await this.#run(runId)).status.write(status);
+    if (written) this.#options.log.info("system upgrade status published", { runId, phase, reason, error });
+    return written;
+  }
+
+  async #run(runId: string): Promise<Run> {
+    const { bounds, bus, clock, deviceId } = this.#options;
+    const run = this.#runs.get(runId) ?? {
+      status: new OwnDocument({
+        bucket: this.#bucket ??= await bus.bucket(BUCKETS.systemUpgradeStatus),
+        key: systemUpgradeKey(deviceId, runId),
+        decoder: systemUpgradeStatus,
+        maxBytes: SYSTEM_STATUS_MAX_BYTES,
+        rereadMs: bounds.statusRereadMs,
+        clock,
+      }),
+    };
+    this.#runs.set(runId, run);
+    return run;
+  }
+}
+
+/** A device has one intent key per run. */
+export function systemIntentSource(deviceId: string, bus: Pick<Bus, "bucket">): IntentSource<SystemIntent> {
+  return {
+    bucket: BUCKETS.systemUpgradeIntent,
+    bind: () => bus.bucket(BUCKETS.systemUpgradeIntent),
+    filter: systemUpgradeFilter(deviceId),
+    maxIntents: SYSTEM_INTENTS_MAX,
+    read: readSystemIntent,
+  };
+}

@@ -1,0 +1,244 @@
+/**
+ * A container that serves is replaced by one that runs, or serves on: whatever the new one does, and whenever the agent is
+ * told to end.
+ *
+ * @module
+ */
+import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
+import {
+  CONTAINER_PROVEN_MS,
+  CONTAINER_STOP_MAX_S,
+  DRAIN_MUTATION_TIMEOUT_MS,
+  REPLACE_RETRY_MS,
+  REPLACE_TRIES_MAX,
+} from "../../contracts/limits.ts";
+import { containerOf, entryOf } from "../../tests/fakes/workload_samples.ts";
+import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
+
+const OLD = containerOf("app");
+const NEW = containerOf("app", { command: ["/bin/srve"] });
+const DAY_MS = 86_400_000;
+
+/** A device that runs the first generation; the second one is desired by the test. */
+async function withOld(test: (world: WorkloadWorld) => Promise<void>): Promise<void> {
+  await WorkloadWorld.use(async (world) => {
+    world.desire([entryOf(1, [OLD])]);
+    world.begin();
+    await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
+    await test(world);
+  });
+}
+
+function replaceTest(name: string, test: (world: WorkloadWorld) => Promise<void>): void {
+  Deno.test(`a replacement: ${name}`, () => withOld(test));
+}
+
+const stops = (world: WorkloadWorld) => world.changes().filter((call) => call === "stop web-1.app").length;
+
+replaceTest("a program that is not there brings the old container back, and is not tried for ever", async (world) => {
+  const [old] = world.engine.all;
+  world.engine.broken.set("web-1.app_next", 'exec: "/bin/srve": no such file or directory');
+  world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
+  assertEquals(world.running(), ["web-1.app", "web-2.app"]);
+  assertEquals(world.engine.named("web-1.app")?.id, old?.id);
+  const { error, reason } = world.life.view("web-1") ?? {};
+  assertEquals(reason, "StartFailed");
+  assertEquals(
+    error,
+    'app: the previous container runs again: Cannot start web-1.app_next: exec: "/bin/srve": no such file or directory',
+  );
+  await world.clock.advance(REPLACE_RETRY_MS - 60_000);
+  assertEquals(stops(world), 1);
+  await world.clock.advance(DAY_MS);
+  assertEquals(stops(world), REPLACE_TRIES_MAX);
+  assertEquals(world.engine.all.length, 2);
+  assertEquals(world.life.view("web-1")?.phase, "failed");
+  // Another generation is another try, also of the same container.
+  world.engine.broken.clear();
+  world.desire([entryOf(1, [NEW], 3), entryOf(2, [OLD])]);
+  await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
+  assertEquals(world.life.view("web-1")?.generation, 3);
+  assertEquals(world.engine.all.length, 2);
+});
+
+replaceTest("a port that moves from one container to another gets there at once", async (world) => {
+  world.desire([entryOf(1, [OLD]), entryOf(2, [OLD])]);
+  await world.until("both", () => world.running().length === 2);
+  const holder = world.engine.named("web-2.app")?.id;
+  world.engine.broken.set("web-1.app_next", "port 80 is taken");
+  world.engine.after = () => {
+    if (!world.engine.all.some(({ id }) => id === holder)) world.engine.broken.delete("web-1.app_next");
+  };
+  world.desire([entryOf(1, [NEW], 2), entryOf(2, [NEW], 2)]);
+  await world.until("ready", () => world.life.view("web-1")?.phase === "ready", REPLACE_RETRY_MS / 2);
+  assertEquals(world.running(), ["web-1.app", "web-2.app"]);
+});
+
+replaceTest("what was taken back is known to the next agent", async (world) => {
+  world.engine.broken.set("web-1.app_next", "no such file or directory");
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
+  const { error } = world.life.view("web-1") ?? {};
+  await world.clock.advance(60_000);
+  for (let agents = 0; agents < 3; agents++) {
+    await world.end();
+    world.begin();
+    await world.clock.advance(REPLACE_RETRY_MS / 2);
+    assertEquals([world.life.view("web-1")?.phase, world.life.view("web-1")?.error], ["failed", error]);
+  }
+  assertEquals(stops(world), 1);
+});
+
+replaceTest("a container that ends right after its start is taken back", async (world) => {
+  const [old] = world.engine.all;
+  world.engine.after = (_, what) => {
+    if (what === "start web-1.app_next") world.engine.exit(world.engine.named("web-1.app_next")?.id ?? "", 3);
+  };
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
+  assertStringIncludes(world.life.view("web-1")?.error ?? "", "ended with code 3 right after its start");
+  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+});
+
+replaceTest("a container that Podman starts again right after its start is taken back", async (world) => {
+  const [old] = world.engine.all;
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  await world.clock.advance(CONTAINER_PROVEN_MS / 2);
+  world.engine.restart(world.engine.named("web-1.app_next")?.id ?? "");
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
+  assertEquals(world.life.view("web-1")?.reason, "ContainerRestarts");
+  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+});
+
+replaceTest("the old container stays until the new one has run for a while, and holds up no other", async (world) => {
+  const [old] = world.engine.all;
+  world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  await world.until("the other", () => world.engine.named("web-2.app")?.phase === "running", CONTAINER_PROVEN_MS / 2);
+  assert(world.engine.all.some(({ id }) => id === old?.id));
+  assertEquals(world.life.view("web-1")?.reason, "Changing");
+  await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
+  assertEquals(world.running(), ["web-1.app", "web-2.app"]);
+  assert(world.engine.all.every(({ id }) => id !== old?.id));
+  assertEquals(stops(world), 1);
+});
+
+const CHECKED = containerOf("app", { healthCheck: { command: ["/check"], startPeriodSeconds: 60 } });
+
+replaceTest("with a health check, the old container stays until it succeeds", async (world) => {
+  const [old] = world.engine.all;
+  world.desire([entryOf(1, [CHECKED], 2)]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  await world.clock.advance(90_000);
+  assert(world.engine.all.some(({ id }) => id === old?.id));
+  world.engine.alter(world.engine.named("web-1.app_next")?.id ?? "", { health: "healthy" });
+  await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
+  assert(world.engine.all.every(({ id }) => id !== old?.id));
+});
+
+replaceTest("a health check that fails, or never says anything, brings the old container back", async (world) => {
+  const [old] = world.engine.all;
+  for (const [index, health] of (["unhealthy", "starting"] as const).entries()) {
+    world.engine.after = (_, what) => {
+      if (what === "start web-1.app_next") {
+        world.engine.alter(world.engine.named("web-1.app_next")?.id ?? "", { health });
+      }
+    };
+    world.desire([entryOf(1, [CHECKED], 2 + index)]);
+    await world.until(health, () => {
+      const { generation, reason } = world.life.view("web-1") ?? {};
+      return generation === 2 + index && reason === "ContainerUnhealthy";
+    });
+    assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+  }
+});
+
+replaceTest("an agent that is told to end does not wait for a health check", async (world) => {
+  const [old] = world.engine.all;
+  world.desire([entryOf(1, [CHECKED], 2)]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  await world.clock.advance(2 * CONTAINER_PROVEN_MS);
+  world.life.end();
+  await world.clock.advanceUntil(world.life.gate.idle(), 1_000);
+  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+});
+
+replaceTest("where neither starts, both are tried until one does", async (world) => {
+  world.engine.broken.set("web-1.app_next", "no such file or directory");
+  world.engine.broken.set("web-1.app", "bind: address already in use");
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
+  assertStringIncludes(world.life.view("web-1")?.error ?? "", "nor does the previous container start again");
+  world.engine.broken.delete("web-1.app");
+  await world.until("the old one", () => world.running().length === 1, 600_000);
+  assertEquals(world.running(), ["web-1.app"]);
+});
+
+replaceTest("another wish ends one that has not proved itself", async (world) => {
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  world.desire([]);
+  await world.until("gone", () => world.engine.all.length === 0, 60_000);
+});
+
+/** Calls of one whole replacement, from the wish on. */
+async function replacementCalls(world: WorkloadWorld): Promise<number> {
+  const first = world.engine.calls.length;
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until(
+    "ready",
+    () => world.life.view("web-1")?.generation === 2 && world.life.view("web-1")?.phase === "ready",
+  );
+  return world.engine.calls.length - first;
+}
+
+Deno.test("a replacement: an agent that is told to end at any moment leaves a container that runs", async () => {
+  let calls = 0;
+  await withOld(async (world) => void (calls = await replacementCalls(world)));
+  assert(calls > 8, `${calls} calls`);
+  for (let nth = 0; nth < calls; nth++) {
+    await withOld(async (world) => {
+      const first = world.engine.calls.length;
+      let ended = "";
+      world.engine.before = (call, what) => {
+        if (call !== first + nth) return;
+        ended = what;
+        world.life.end();
+      };
+      world.desire([entryOf(1, [NEW], 2)]);
+      await world.until(`call ${nth}`, () => ended !== "");
+      await world.clock.advanceUntil(world.life.gate.idle(), DRAIN_MUTATION_TIMEOUT_MS);
+      assertEquals(world.running().length, 1, `reported to end at ${ended}: ${JSON.stringify(world.engine.all)}`);
+      await world.clock.advanceUntil(world.life.ended, 1_000);
+      // The next agent finishes what this one took back.
+      const life = world.begin();
+      await world.until(`ready after ${ended}`, () => life.view("web-1")?.phase === "ready");
+      assertEquals(world.engine.all.map(({ name }) => name), ["web-1.app"]);
+    });
+  }
+});
+
+Deno.test("a replacement: the longest stop and the proof of the new container fit into a drain", () => {
+  // The old container takes all its time, or the new one does when it is taken back; never both in one drain.
+  assertLess(CONTAINER_STOP_MAX_S * 1_000 + CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS);
+});
+
+replaceTest(
+  "where the old container does not stop within the drain, it is still there to be started",
+  async (world) => {
+    const [old] = world.engine.all;
+    world.engine.before = (_, what) => what === "stop web-1.app" ? new Promise(() => {}) : undefined;
+    world.desire([entryOf(1, [NEW], 2)]);
+    await world.until("the stop", () => stops(world) === 1);
+    world.life.end();
+    await world.clock.advance(DRAIN_MUTATION_TIMEOUT_MS);
+    assert(world.engine.all.some(({ id }) => id === old?.id));
+    world.engine.before = () => {};
+    world.forsake();
+    const life = world.begin();
+    await world.until("ready", () => life.view("web-1")?.phase === "ready");
+    assertEquals(world.running(), ["web-1.app"]);
+  },
+);

@@ -1,0 +1,140 @@
+/**
+ * Follows the device's desired state. The informer only signals that something changed; the state itself always comes
+ * from a complete snapshot.
+ *
+ * @module
+ */
+import { desiredStateFilter } from "../../contracts/buckets.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { Backoff, WakeUp } from "../../lib/async.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { Informer } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import { NATS_RETRY } from "../config.ts";
+import type { Blockers } from "../reporting/blockers.ts";
+import {
+  applySnapshot,
+  type DesiredChange,
+  type DesiredSnapshot,
+  type HeldState,
+  NOTHING_HELD,
+  readSnapshot,
+} from "./desired_state.ts";
+
+interface DesiredStateOptions {
+  readonly deviceId: string;
+  readonly bucket: KvBucket;
+  readonly blockers: Blockers;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+  /** Called after each snapshot that was applied. */
+  readonly onChange?: () => void;
+}
+
+export class DesiredStateFollower {
+  readonly #options: DesiredStateOptions;
+  #held: HeldState = NOTHING_HELD;
+  #dirty = false;
+  readonly #wakeUp: WakeUp;
+
+  constructor(options: DesiredStateOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+  }
+
+  get held(): HeldState {
+    return this.#held;
+  }
+
+  /**
+   * Takes one complete snapshot. Invalid content is reported and leaves the held state alone: a workload must never
+   * keep the agent from becoming READY.
+   *
+   * @returns what changed, or undefined if the content is invalid
+   * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
+   */
+  async take(): Promise<DesiredChange | undefined> {
+    const { blockers, deviceId, log } = this.#options;
+    const values = await this.#snapshot();
+    try {
+      const snapshot = readSnapshot(deviceId, values);
+      const change = applySnapshot(this.#held, snapshot);
+      this.#held = change.held;
+      this.#report(snapshot, change);
+      this.#options.onChange?.();
+      return change;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      blockers.set("desired-state", errorText(error));
+      log.state("desired-state", "the desired state cannot be taken", { error: errorText(error) }, "error");
+      return undefined;
+    }
+  }
+
+  /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
+  async #snapshot(): Promise<BusEntry[]> {
+    const { bucket, deviceId, onProgress } = this.#options;
+    const entries = new Map<string, BusEntry>();
+    await bucket.snapshot(desiredStateFilter(deviceId), (entry) => {
+      // A slow snapshot over a bad link still counts as progress.
+      onProgress();
+      if (entry.deleted) entries.delete(entry.key);
+      else if (entries.has(entry.key) || entries.size < DESIRED_ENTRIES_MAX + 2) entries.set(entry.key, entry);
+    });
+    return [...entries.values()];
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { bucket, clock, deviceId, log } = this.#options;
+    const changed = () => {
+      this.#dirty = true;
+      this.#wakeUp.wake();
+    };
+    const source = bucketSource(bucket.name, () => bucket, desiredStateFilter(deviceId));
+    const handlers = { onPut: changed, onDelete: changed, onCurrent: changed };
+    const informer = new Informer(source, handlers, { retry: NATS_RETRY, clock, log });
+    await Promise.all([informer.run(signal), this.#takeOnChange(signal)]);
+  }
+
+  async #takeOnChange(signal: AbortSignal): Promise<void> {
+    const { clock, log, onProgress } = this.#options;
+    const backoff = new Backoff(clock, NATS_RETRY);
+    while (!signal.aborted) {
+      onProgress();
+      if (!this.#dirty) {
+        // The timeout only serves to report progress to the watchdog.
+        await this.#wakeUp.pause(HEARTBEAT_INTERVAL_MS, signal);
+        continue;
+      }
+      this.#dirty = false;
+      try {
+        await this.take();
+        backoff.reset();
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        this.#dirty = true;
+        log.state("desired-state", "cannot read the desired state", { error: errorText(error) }, "warn");
+        await backoff.pause(signal);
+      }
+    }
+  }
+
+  #report({ unreadable }: DesiredSnapshot, { added, changed, held, incomplete, kept, removed }: DesiredChange): void {
+    const { blockers, log } = this.#options;
+    const [[token, error] = []] = unreadable;
+    const problems = [
+      ...(kept.length > 0 && incomplete !== undefined ? [`nothing is removed, since ${incomplete}`] : []),
+      ...(token === undefined ? [] : [`${unreadable.size} entries cannot be read, one is ${token}: ${error}`]),
+    ];
+    blockers.set("desired-state", problems.length === 0 ? null : problems.join("; "));
+    const counts = { entries: held.entries.size, unreadable: unreadable.size };
+    log.state("desired-state", "desired state taken", { ...counts, generation: held.generation, incomplete });
+    if (added.length + changed.length + removed.length + kept.length === 0) return;
+    const numbers = { added: added.length, changed: changed.length, removed: removed.length, kept: kept.length };
+    log.state("desired-change", "desired state changed", { ...counts, ...numbers, incomplete });
+  }
+}

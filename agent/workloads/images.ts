@@ -1,0 +1,133 @@
+/**
+ * Pulls images in the background and prunes those that fall out of use.
+ *
+ * @module
+ */
+import { FETCHED_IMAGES_MAX } from "../../contracts/limits.ts";
+import { onAbort } from "../../lib/async.ts";
+import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import type { FetchedImage } from "./kept_workloads.ts";
+
+/** Tracks the images that the agent pulled. Other images are never removed. */
+export class FetchedImages {
+  readonly #engine: Pick<ContainerEngine, "imageId" | "pull" | "removeImage">;
+  readonly #keep: number;
+  /** Most recently used last. */
+  #images: readonly FetchedImage[] = [];
+
+  /** @param keep How many unused images to keep */
+  constructor(engine: Pick<ContainerEngine, "imageId" | "pull" | "removeImage">, keep: number) {
+    this.#engine = engine;
+    this.#keep = keep;
+  }
+
+  /** Restores the list that the previous agent process saved. */
+  restore(images: readonly FetchedImage[]): void {
+    this.#images = images;
+  }
+
+  get images(): FetchedImage[] {
+    return [...this.#images];
+  }
+
+  /** An image that was already on the device is not tracked. @throws `E_ENGINE_*` */
+  async pull(image: string, signal: AbortSignal): Promise<void> {
+    const before = await this.#engine.imageId(image, signal);
+    const id = await this.#engine.pull(image, signal);
+    if (id === before) return;
+    const others = this.#images.filter((one) => one.id !== id)
+      .map((one) => one.image === image ? { ...one, image: "" } : one);
+    this.#images = [...others, { id, image }].slice(-FETCHED_IMAGES_MAX);
+  }
+
+  /**
+   * Removes unused images, except the most recently used ones.
+   *
+   * @param wanted Image references of the desired containers
+   * @throws `E_ENGINE_*`
+   */
+  async prune(containers: readonly EngineContainer[], wanted: ReadonlySet<string>): Promise<void> {
+    const present = new Set(containers.map(({ imageId }) => imageId));
+    const isUsed = ({ id, image }: FetchedImage) => present.has(id) || wanted.has(image);
+    const unused = this.#images.filter((image) => !isUsed(image));
+    this.#images = [...unused, ...this.#images.filter(isUsed)];
+    for (const { id } of unused.slice(0, Math.max(0, unused.length - this.#keep))) {
+      // Removal is refused if someone else's container uses the image or it has another tag.
+      if (await this.#engine.removeImage(id)) this.#images = this.#images.filter((one) => one.id !== id);
+    }
+  }
+}
+
+type PullState =
+  | { readonly kind: "pulling" }
+  | { readonly kind: "done" }
+  | { readonly kind: "failed"; readonly error: unknown };
+
+interface PullRequest {
+  readonly image: string;
+  state: PullState;
+}
+
+/**
+ * Pulls images one at a time, outside the workload loop: a pull can take an hour over a bad link, and must not delay
+ * other workloads. It changes no container, so a drain simply aborts it.
+ */
+export class ImagePuller {
+  readonly #images: Pick<FetchedImages, "pull">;
+  readonly #onEnd: () => void;
+  readonly #requests = new Map<string, PullRequest>();
+  #requested = Promise.withResolvers<void>();
+
+  /** @param onEnd Called when a pull succeeds or fails */
+  constructor(images: Pick<FetchedImages, "pull">, onEnd: () => void) {
+    this.#images = images;
+    this.#onEnd = onEnd;
+  }
+
+  /** Undefined unless this image was requested for this slot. */
+  state(key: string, image: string): PullState | undefined {
+    const request = this.#requests.get(key);
+    return request?.image === image ? request.state : undefined;
+  }
+
+  want(key: string, image: string): void {
+    if (this.state(key, image)?.kind === "pulling") return;
+    this.#requests.set(key, { image, state: { kind: "pulling" } });
+    this.#requested.resolve();
+  }
+
+  forget(key: string): void {
+    this.#requests.delete(key);
+  }
+
+  /** Forgets all other slots. */
+  keep(keys: ReadonlySet<string>): void {
+    for (const key of this.#requests.keys()) if (!keys.has(key)) this.#requests.delete(key);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    using _ = onAbort(signal, () => this.#requested.resolve());
+    while (!signal.aborted) {
+      this.#requested = Promise.withResolvers();
+      const next = [...this.#requests.values()].find(({ state }) => state.kind === "pulling");
+      if (next === undefined) await this.#requested.promise;
+      else await this.#pull(next.image, signal);
+    }
+  }
+
+  async #pull(image: string, signal: AbortSignal): Promise<void> {
+    let state: PullState;
+    try {
+      await this.#images.pull(image, signal);
+      state = { kind: "done" };
+    } catch (error) {
+      if (signal.aborted) return;
+      state = { kind: "failed", error };
+    }
+    // The result applies to every slot that is waiting for this image.
+    for (const request of this.#requests.values()) {
+      if (request.image === image && request.state.kind === "pulling") request.state = state;
+    }
+    this.#onEnd();
+  }
+}

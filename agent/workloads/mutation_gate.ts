@@ -1,0 +1,47 @@
+/**
+ * Admits workload mutations only while the agent is READY and not draining.
+ *
+ * @module
+ */
+
+type Mutation<T> = { readonly admitted: true; readonly value: T } | { readonly admitted: false };
+
+/** Starts closed. */
+export class MutationGate {
+  #open = false;
+  #running = 0;
+  #idle = Promise.withResolvers<void>();
+
+  constructor() {
+    this.#idle.resolve();
+  }
+
+  get isOpen(): boolean {
+    return this.#open;
+  }
+
+  open(): void {
+    this.#open = true;
+  }
+
+  /** Mutations in progress continue. */
+  close(): void {
+    this.#open = false;
+  }
+
+  /** Resolves when no mutation is in progress. */
+  idle(): Promise<void> {
+    return this.#idle.promise;
+  }
+
+  /** Runs a mutation if the gate is open. Once started, it is never interrupted. */
+  async run<T>(mutation: () => Promise<T>): Promise<Mutation<T>> {
+    if (!this.#open) return { admitted: false };
+    if (this.#running++ === 0) this.#idle = Promise.withResolvers<void>();
+    try {
+      return { admitted: true, value: await mutation() };
+    } finally {
+      if (--this.#running === 0) this.#idle.resolve();
+    }
+  }
+}

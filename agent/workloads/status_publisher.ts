@@ -1,0 +1,163 @@
+/**
+ * Publishes deployment statuses when they change and deletes those of removed deployments. It runs its own loop so that
+ * NATS never delays a workload, and binds its bucket lazily because older operators do not create it.
+ *
+ * @module
+ */
+import { deploymentStatusFilter, deploymentStatusKey } from "../../contracts/buckets.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../contracts/fleet_deployment.ts";
+import { DEPLOYMENT_STATUS_MAX_BYTES, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { Backoff, WakeUp } from "../../lib/async.ts";
+import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { NATS_RETRY } from "../config.ts";
+import type { Blockers } from "../reporting/blockers.ts";
+import { OwnDocument } from "../reporting/own_document.ts";
+import type { DeploymentView } from "./deployment_view.ts";
+
+interface StatusPublisherOptions {
+  readonly deviceId: string;
+  readonly bus: Pick<Bus, "connected">;
+  readonly bind: () => Promise<KvBucket>;
+  readonly blockers: Blockers;
+  /** How often the published statuses are checked against NATS. */
+  readonly rereadMs: number;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+}
+
+export class StatusPublisher {
+  readonly #options: StatusPublisherOptions;
+  readonly #documents = new Map<string, OwnDocument<DeploymentStatus>>();
+  #views: readonly DeploymentView[] | null = null;
+  #whole = false;
+  #bucket: KvBucket | null = null;
+  /** Deployments that have a status in NATS; null until listed. */
+  #published: Set<string> | null = null;
+  #dirty = false;
+  readonly #wakeUp: WakeUp;
+
+  constructor(options: StatusPublisherOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+  }
+
+  /**
+   * @param views Every deployment that is desired or still has containers
+   * @param whole Whether the list is complete; only then are other statuses deleted
+   */
+  show(views: readonly DeploymentView[], whole: boolean): void {
+    if (this.#whole === whole && JSON.stringify(views) === JSON.stringify(this.#views)) return;
+    this.#views = views;
+    this.#whole = whole;
+    this.#wake();
+  }
+
+  /** Drops everything cached from NATS. */
+  invalidate(): void {
+    this.#published = null;
+    for (const document of this.#documents.values()) document.invalidate();
+    this.#wake();
+  }
+
+  #wake(): void {
+    this.#dirty = true;
+    this.#wakeUp.wake();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { blockers, bus, clock, log, rereadMs, onProgress } = this.#options;
+    let readMs = clock.monotonicMs();
+    const backoff = new Backoff(clock, NATS_RETRY);
+    while (!signal.aborted) {
+      onProgress();
+      if (clock.monotonicMs() - readMs >= rereadMs) {
+        readMs = clock.monotonicMs();
+        this.#dirty = true;
+      }
+      if (!this.#dirty || this.#views === null || !bus.connected) {
+        await this.#wakeUp.pause(HEARTBEAT_INTERVAL_MS, signal);
+        continue;
+      }
+      this.#dirty = false;
+      try {
+        await this.#publish(this.#views, this.#whole);
+        backoff.reset();
+        blockers.set("deployment-status", null);
+        log.state("deployment-status", "deployment statuses are published", {}, "debug");
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        this.#dirty = true;
+        // A missing bucket does not matter to a device without deployments.
+        const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
+        if (bus.connected && isMissed) blockers.set("deployment-status", errorText(error));
+        log.state("deployment-status", "deployment statuses cannot be published", { error: errorText(error) }, "warn");
+        await backoff.pause(signal);
+      }
+    }
+  }
+
+  async #publish(views: readonly DeploymentView[], whole: boolean): Promise<void> {
+    const bucket = this.#bucket ??= await this.#options.bind();
+    const published = this.#published ??= await this.#find(bucket);
+    for (const view of views) {
+      this.#options.onProgress();
+      await this.#write(bucket, view);
+      published.add(view.deploymentId);
+    }
+    if (!whole) return;
+    const known = new Set(views.map(({ deploymentId }) => deploymentId));
+    for (const deploymentId of [...published].filter((id) => !known.has(id))) {
+      await bucket.delete(deploymentStatusKey(this.#options.deviceId, deploymentId));
+      published.delete(deploymentId);
+      this.#documents.delete(deploymentId);
+    }
+  }
+
+  async #find(bucket: KvBucket): Promise<Set<string>> {
+    const { deviceId } = this.#options;
+    const found = new Set<string>();
+    await bucket.snapshot(deploymentStatusFilter(deviceId), ({ deleted, key }) => {
+      const deploymentId = key.slice(deploymentStatusKey(deviceId, "").length);
+      if (deleted) found.delete(deploymentId);
+      else found.add(deploymentId);
+    });
+    return found;
+  }
+
+  async #write(bucket: KvBucket, { deploymentId, ...view }: DeploymentView): Promise<void> {
+    const { clock, deviceId, rereadMs } = this.#options;
+    let document = this.#documents.get(deploymentId);
+    if (document === undefined) {
+      document = new OwnDocument({
+        bucket,
+        key: deploymentStatusKey(deviceId, deploymentId),
+        decoder: deploymentStatus,
+        maxBytes: DEPLOYMENT_STATUS_MAX_BYTES,
+        rereadMs,
+        clock,
+      });
+      this.#documents.set(deploymentId, document);
+    }
+    // The retry covers a late write from the previous agent process.
+    for (let tries = 0; tries < 2; tries++) {
+      const present = await document.read();
+      const at = new Date(clock.nowMs()).toISOString();
+      const since = present?.phase === view.phase && present.generation === view.generation ? present.since : at;
+      const next = { schema: 1, deviceId, deploymentId, ...view, containers: [...view.containers], since };
+      if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
+        return;
+      }
+      if (await document.write({ ...next, updatedAt: at })) return;
+    }
+    throw new FleetError("Cannot publish a deployment status: somebody else writes it", {
+      code: "E_BUS_CONFLICT",
+      retry: "transient",
+      failureClass: "environment",
+    });
+  }
+}
