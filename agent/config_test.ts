@@ -66,10 +66,10 @@ Deno.test("agentConfig takes one login with all that it needs, or none", () => {
   assertEquals(natsProblems({ user: "u", passwordFile: "/p" }), []);
   assertEquals(natsProblems({ tokenFile: "/t" }), []);
   assertEquals(natsProblems({ credentialsFile: "/c", caFile: "/ca" }), []);
-  const half = ["nats.user: stands with passwordFile, and one without the other says nothing"];
+  const half = ["nats.user: must be set together with passwordFile"];
   assertEquals(natsProblems({ user: "u" }), half);
   assertEquals(natsProblems({ passwordFile: "/p" }), half);
-  const more = ["nats: has more than one login, want one of user with passwordFile, tokenFile, credentialsFile"];
+  const more = ["nats: has more than one login; use either user with passwordFile, tokenFile or credentialsFile"];
   assertEquals(natsProblems({ user: "u", passwordFile: "/p", tokenFile: "/t" }), more);
   assertEquals(natsProblems({ credentialsFile: "/c", tokenFile: "/t" }), more);
   assertEquals(natsProblems({ user: "", passwordFile: "/p" }), [

@@ -35,7 +35,7 @@ async function warnings(line: string, ownInClear: boolean): Promise<string> {
 Deno.test("fleetctl warns at each command while others can read its own login", async () => {
   assertMatch(
     await warnings("get devices -o name", true),
-    /^fleetctl: warning: your login travels to NATS without encryption, .*tls:\/\/\n$/,
+    /^fleetctl: warning: your login is sent to NATS unencrypted, .*tls:\/\/\n$/,
   );
   assertEquals(await warnings("get devices -o name", false), "");
 });

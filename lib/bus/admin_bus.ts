@@ -1,46 +1,82 @@
 /**
- * Makes the buckets what they must be.
+ * Manages buckets with `@nats-io/jetstream`. The agent never imports this file, so it does not carry the package.
  *
  * @module
  */
+import { JetStreamApiCodes, JetStreamApiError, jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
-import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { API_ERROR, apiError, busError } from "./bus_error.ts";
-import { answerError, type BusCore } from "./bus_core.ts";
+import { keySubject, streamName } from "../../contracts/subjects.ts";
+import { apiError, busError } from "./bus_error.ts";
 import { connectBus } from "./connect.ts";
 import { NatsBus } from "./nats_bus.ts";
 import type { BusOptions } from "./nats_settings.ts";
 import type { BusAdmin } from "./port.ts";
 
-/** A bus that can also manage buckets. */
-export class AdminBus extends NatsBus implements BusAdmin {
-  constructor(bus: NatsBus) {
-    super(bus.core);
-  }
+type Setting = keyof StreamConfig;
 
-  ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
-    return ensureBuckets(this.core, specs, fleetSize, replicas);
-  }
-}
+/** Settings that the server refuses to change, or whose change would lose data. */
+const FIXED_SETTINGS: ReadonlySet<Setting> = new Set(["storage", "retention", "max_consumers", "deny_delete"]);
 
 /** {@link connectBus} for a program that manages buckets. */
 export async function connectAdminBus(options: BusOptions): Promise<AdminBus> {
   return new AdminBus(await connectBus(options));
 }
 
-/** The configuration of a bucket's stream, as the server names its members. */
-export type StreamConfig = Readonly<Record<string, unknown>>;
+/** Adds bucket management to a bus, on the same connection. */
+export class AdminBus extends NatsBus implements BusAdmin {
+  constructor(bus: NatsBus) {
+    super(bus.core);
+  }
+
+  /** Compares every bucket before changing any, so a conflict in one leaves all of them untouched. */
+  async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
+    const { connection, options: { bounds } } = this.core;
+    const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: bounds.requestTimeoutMs });
+    const changes: { what: string; send: () => Promise<unknown> }[] = [];
+    for (const spec of specs) {
+      const want = bucketStreamConfig(spec, fleetSize, replicas);
+      const read = () => streams.info(want.name).then(({ config }) => config, nullIfMissing);
+      const have = await this.#call(`read the configuration of bucket ${spec.name}`, read);
+      if (have === null) {
+        changes.push({ what: `create bucket ${spec.name}`, send: () => streams.add(want) });
+        continue;
+      }
+      const { changed, fixed: [conflict] } = compareStreamConfig(have, want);
+      if (conflict !== undefined) {
+        const message = `Cannot use bucket ${spec.name}: its ${conflict} is ${JSON.stringify(have[conflict])} ` +
+          `and cannot be changed to ${JSON.stringify(want[conflict])}`;
+        throw busError("E_BUS_BUCKET_CONFLICT", message);
+      }
+      const what = `update bucket ${spec.name} (${changed.join(", ")})`;
+      if (changed.length > 0) changes.push({ what, send: () => streams.update(want.name, want) });
+    }
+    for (const { what, send } of changes) await this.#call(what, send);
+  }
+
+  #call<T>(what: string, send: () => Promise<T>): Promise<T> {
+    const rethrow = (error: Error): never => {
+      // The package wraps the refusal of an account without JetStream.
+      const refusal = [error, error.cause].find((each) => each instanceof JetStreamApiError);
+      throw refusal === undefined ? error : apiError(refusal.apiError(), what);
+    };
+    return this.core.call(what, () => send().catch(rethrow));
+  }
+}
+
+function nullIfMissing(error: unknown): null {
+  if (error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound) return null;
+  throw error;
+}
 
 /**
- * The stream of a bucket.
- *
- * Roll-ups are off: with them, one header on a write that a device may make would erase the whole bucket.
- *
- * @param spec The bucket
- * @param fleetSize Devices that `max_bytes` is made for
- * @param replicas Copies
+ * The stream behind a bucket. `@nats-io/kv` cannot create it: it always allows roll-ups, with which one header on a
+ * device's write would erase the whole bucket, and it does not set `deny_delete`.
  */
-export function bucketStreamConfig(spec: BucketSpec, fleetSize: number, replicas: number): StreamConfig {
+export function bucketStreamConfig(
+  spec: BucketSpec,
+  fleetSize: number,
+  replicas: number,
+): Partial<StreamConfig> & { name: string } {
   return {
     name: streamName(spec.name),
     subjects: [keySubject(spec.name, ">")],
@@ -51,7 +87,7 @@ export function bucketStreamConfig(spec: BucketSpec, fleetSize: number, replicas
     max_bytes: bucketMaxBytes(spec, fleetSize),
     max_msg_size: spec.maxValueBytes,
     max_msgs: -1,
-    // In ns; 0 is for ever.
+    // In ns; 0 means no expiry.
     max_age: (spec.maxAgeS ?? 0) * 1e9,
     max_consumers: -1,
     discard: "new",
@@ -61,79 +97,16 @@ export function bucketStreamConfig(spec: BucketSpec, fleetSize: number, replicas
   };
 }
 
-/** What the server refuses to change, or what would lose data when changed. */
-const FIXED_MEMBERS = ["storage", "retention", "max_consumers", "deny_delete"] as const;
-
-/**
- * Compares a stream with what it must be.
- *
- * @param have Configuration of the existing stream
- * @param want Configuration that it must have
- * @returns names of the members that differ, and of those that cannot change
- */
+/** The settings that differ: those that an update can change, and those that it cannot. */
 export function compareStreamConfig(
-  have: StreamConfig,
-  want: StreamConfig,
-): { readonly changed: string[]; readonly fixed: string[] } {
-  const differs = (member: string) => JSON.stringify(normal(have[member])) !== JSON.stringify(normal(want[member]));
-  const all = Object.keys(want).filter(differs);
-  const fixed = all.filter((member) => (FIXED_MEMBERS as readonly string[]).includes(member));
-  return { changed: all.filter((member) => !fixed.includes(member)), fixed };
-}
-
-/** The server leaves out members that are false or 0. */
-function normal(value: unknown): unknown {
-  return value === false || value === 0 || value === undefined ? null : value;
-}
-
-/**
- * Creates missing buckets and updates existing ones. Everything is compared before anything is changed, so that a bucket
- * that cannot be made right leaves the others as they are.
- *
- * @param core The connection
- * @param specs The buckets
- * @param fleetSize Devices that `max_bytes` is made for
- * @param replicas Copies of each bucket
- * @throws {FleetError} `E_BUS_BUCKET_CONFLICT`, `E_BUS_FULL` when the server has no room for `max_bytes`
- */
-export async function ensureBuckets(
-  core: BusCore,
-  specs: readonly BucketSpec[],
-  fleetSize: number,
-  replicas: number,
-): Promise<void> {
-  const steps: { readonly verb: "CREATE" | "UPDATE"; readonly config: StreamConfig; readonly what: string }[] = [];
-  for (const spec of specs) {
-    const want = bucketStreamConfig(spec, fleetSize, replicas);
-    const have = await streamConfig(core, spec);
-    if (have === null) {
-      steps.push({ verb: "CREATE", config: want, what: `create bucket ${spec.name}` });
-      continue;
-    }
-    const { changed, fixed } = compareStreamConfig(have, want);
-    const [member] = fixed;
-    if (member !== undefined) {
-      const message = `Cannot use bucket ${spec.name}: its ${member} is ${JSON.stringify(have[member])}, ` +
-        `want ${JSON.stringify(want[member])}, and it cannot change`;
-      throw busError("E_BUS_BUCKET_CONFLICT", message);
-    }
-    if (changed.length === 0) continue;
-    steps.push({
-      verb: "UPDATE",
-      config: { ...have, ...want },
-      what: `update bucket ${spec.name} (${changed.join(", ")})`,
-    });
-  }
-  for (const { verb, config, what } of steps) {
-    await core.apiCall(`${API_PREFIX}.STREAM.${verb}.${String(config.name)}`, config, what);
-  }
-}
-
-async function streamConfig(core: BusCore, spec: BucketSpec): Promise<StreamConfig | null> {
-  const what = `read the configuration of bucket ${spec.name}`;
-  const answer = await core.apiRequest(`${API_PREFIX}.STREAM.INFO.${streamName(spec.name)}`, null, what);
-  const error = answerError(answer);
-  if (error === null) return answer.config as StreamConfig;
-  if (error.err_code === API_ERROR.streamNotFound) return null;
-  throw apiError(error, what);
+  have: Partial<StreamConfig>,
+  want: Partial<StreamConfig>,
+): { readonly changed: Setting[]; readonly fixed: Setting[] } {
+  // The server omits settings that are false or 0.
+  const differs = (name: Setting) => JSON.stringify(have[name] || null) !== JSON.stringify(want[name] || null);
+  const different = (Object.keys(want) as Setting[]).filter(differs);
+  return {
+    changed: different.filter((name) => !FIXED_SETTINGS.has(name)),
+    fixed: different.filter((name) => FIXED_SETTINGS.has(name)),
+  };
 }

@@ -1,27 +1,21 @@
 /**
- * Credentials, read again for each connection.
+ * Logs in with credentials that are reread for each connection.
  *
  * @module
  */
-import {
-  type Auth,
-  type Authenticator,
-  jwtAuthenticator,
-  tokenAuthenticator,
-  usernamePasswordAuthenticator,
-} from "@nats-io/nats-core/internal";
+import type { Auth, Authenticator } from "@nats-io/nats-core";
 import { errorText } from "../../contracts/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { writtenSecret } from "../config/written_text.ts";
 import type { BusAuth, Secret } from "./nats_settings.ts";
 import { BusConnectError } from "./bus_error.ts";
+import { jwtAuthenticator, tokenAuthenticator, usernamePasswordAuthenticator } from "./nats_core.ts";
 
 /**
- * Makes the library's authenticator. It reads the secret's file for each login. It never throws, because the library
- * gives a connection up for good when one does: a file that cannot be read leaves the last credentials in use.
+ * The returned authenticator never throws, because the package would close the connection for good. If the file becomes
+ * unreadable, it keeps using the last credentials.
  *
- * @param auth Who the program says it is
- * @throws {BusConnectError} step `nats`, `E_BUS_AUTH`, when the secret cannot be read now
+ * @throws {BusConnectError} `E_BUS_AUTH` if the secret cannot be read now
  */
 export function createAuthenticator(auth: BusAuth): Authenticator {
   let last = readAuthenticator(auth);
@@ -39,14 +33,14 @@ function answer(authenticator: Authenticator, nonce: string | undefined): Auth {
   try {
     return authenticator(nonce);
   } catch {
-    return undefined as unknown as Auth;
+    return undefined;
   }
 }
 
 function readAuthenticator(auth: BusAuth): Authenticator {
   switch (auth.kind) {
     case "none":
-      return () => ({} as Auth);
+      return () => {};
     case "password":
       return usernamePasswordAuthenticator(auth.user, readSecret(auth.password));
     case "token":
@@ -54,7 +48,7 @@ function readAuthenticator(auth: BusAuth): Authenticator {
     case "credentials": {
       const [jwt, seed] = credentialsBlocks(readSecret(auth.credentials));
       if (jwt === undefined || seed === undefined) {
-        throw new BusConnectError("nats", "Cannot use NATS credentials: want a user JWT and an nkey seed", {
+        throw new BusConnectError("nats", "Cannot use NATS credentials: expected a user JWT and an nkey seed", {
           code: "E_BUS_AUTH",
         });
       }
@@ -63,7 +57,7 @@ function readAuthenticator(auth: BusAuth): Authenticator {
   }
 }
 
-/** Blocks of a credentials file, each a line between two dashed ones: the JWT, then the seed. */
+/** The JWT and the seed in a credentials file: each is one line between two dashed lines. */
 function credentialsBlocks(text: string): string[] {
   const lines = text.split("\n").map((line) => line.trim()).filter((line) => line !== "");
   const isDashed = (line: string | undefined) => line?.startsWith("---") === true;
@@ -74,7 +68,7 @@ function readSecret(secret: Secret): string {
   if ("value" in secret) return secret.value;
   try {
     const { size } = Deno.statSync(secret.file);
-    if (size > SECRET_FILE_MAX_BYTES) throw new Error(`${size} bytes, want at most ${SECRET_FILE_MAX_BYTES}`);
+    if (size > SECRET_FILE_MAX_BYTES) throw new Error(`${size} bytes, the limit is ${SECRET_FILE_MAX_BYTES}`);
     return writtenSecret(Deno.readFileSync(secret.file));
   } catch (cause) {
     throw new BusConnectError("nats", `Cannot read NATS credentials ${secret.file}: ${errorText(cause)}`, {

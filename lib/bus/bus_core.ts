@@ -1,65 +1,64 @@
 /**
- * One connection of the client library: bounded requests, typed errors, status events.
+ * An open NATS connection with bounded requests, typed errors and status events. Buckets and readers are built on it.
  *
  * @module
  */
-import { type Msg, type MsgHdrs, type NatsConnectionImpl, RequestOne, type Status } from "@nats-io/nats-core/internal";
+import type { Msg, MsgHdrs, NatsConnection, Status } from "@nats-io/nats-core";
 import { type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { API_PREFIX, DEVICE_API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
-import { type ApiError, apiError, busError, isLoginRefusal, requestError } from "./bus_error.ts";
+import { withDeadline } from "../deadline.ts";
+import { type ApiError, apiError, busError } from "./bus_error.ts";
+import { errors, type NatsClient } from "./nats_core.ts";
 import type { ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
 import { BusTransport } from "./transport.ts";
 
-/** A request and what it is for. */
-export interface BusRequest {
+interface BusRequest {
   readonly subject: string;
-  /** For messages: "read device-info/device-1". */
+  /** For error messages: "read device-info/device-1". */
   readonly what: string;
-  readonly data?: Uint8Array;
-  readonly headers?: MsgHdrs;
-  /** Whether it changes something. */
-  readonly isWrite: boolean;
+  readonly data?: Uint8Array | string;
+  readonly headers?: MsgHdrs | undefined;
+  /** A write that gets no answer has an unknown outcome. */
+  readonly isWrite?: boolean;
 }
 
-/** What reads and writes are made of. */
+type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError };
+
 export class BusCore {
   readonly options: ResolvedBusOptions;
-  readonly connection: NatsConnectionImpl;
+  readonly connection: NatsConnection;
+  readonly #client: NatsClient;
   readonly #lifetime: AbortController;
   readonly #listeners = new Set<(status: BusStatus) => void>();
-  /** Requests that wait for their answer. The library's own ones go on waiting when the connection is lost. */
-  readonly #requests = new Set<RequestOne>();
+  /** The `reject` function of each call in flight. */
+  readonly #pending = new Set<(error: Error) => void>();
   #apiPrefix: string | null = null;
 
-  /**
-   * @param connection A connection that is open
-   * @param options Its options
-   * @param lifetime Aborted by {@link close}; ends dials, watches and snapshots
-   */
-  constructor(connection: NatsConnectionImpl, options: ResolvedBusOptions, lifetime: AbortController) {
-    this.connection = connection;
+  /** @param lifetime Aborted by {@link close}; ends dials, watches and snapshots */
+  constructor(client: NatsClient, options: ResolvedBusOptions, lifetime: AbortController) {
+    this.#client = client;
+    this.connection = client.connection;
     this.options = options;
     this.#lifetime = lifetime;
     void this.#followStatus();
   }
 
-  /** Aborts when the bus is closed. */
   get closing(): AbortSignal {
     return this.#lifetime.signal;
   }
 
   get connected(): boolean {
-    return !this.connection.isClosed() && this.connection.protocol.connected;
+    return this.#client.connected;
   }
 
   get loginInClear(): boolean {
     const { auth } = this.options;
-    const { transport } = this.connection.protocol;
-    // Of an nkey only a signature travels, which serves for one login.
-    const isReadable = auth.kind === "password" || auth.kind === "token";
-    return isReadable && this.connected && transport instanceof BusTransport && transport.inClear;
+    const { transport } = this.#client;
+    // An nkey login sends only a signature, which cannot be replayed.
+    const sendsSecret = auth.kind === "password" || auth.kind === "token";
+    return sendsSecret && this.connected && transport instanceof BusTransport && transport.inClear;
   }
 
   onStatus(listener: (status: BusStatus) => void): () => void {
@@ -67,33 +66,20 @@ export class BusCore {
     return () => this.#listeners.delete(listener);
   }
 
-  #cancelRequests(): void {
-    const error = new Error("the connection was lost");
-    for (const request of this.#requests) request.cancel(error);
-  }
-
-  /** Tells the listeners. */
   emit(status: BusStatus): void {
     for (const listener of this.#listeners) listener(status);
   }
 
   async #followStatus(): Promise<void> {
     for await (const status of this.connection.status()) {
-      if (status.type === "disconnect") this.#cancelRequests();
+      if (status.type === "disconnect") {
+        const lost = new Error("the connection was lost");
+        for (const reject of this.#pending) reject(lost);
+      }
       const known = busStatus(status);
       if (known !== null && !this.closing.aborted) this.emit(known);
     }
     if (!this.closing.aborted) this.emit({ kind: "closed" });
-  }
-
-  /**
-   * The prefix of the JetStream API for this program.
-   *
-   * @throws {FleetError} as {@link request}
-   */
-  async apiPrefix(): Promise<string> {
-    this.#apiPrefix ??= await findApiPrefix(this.options.deviceId, (request) => this.request(request));
-    return this.#apiPrefix ?? DEVICE_API_PREFIX;
   }
 
   /** @throws {FleetError} `E_BUS_CLOSED`, `E_BUS_UNREACHABLE` */
@@ -105,69 +91,77 @@ export class BusCore {
   }
 
   /**
-   * Sends a request and waits for its answer. Without a connection nothing is sent, so that the outcome is known.
+   * Makes a call of the NATS packages. Nothing is sent while disconnected, so the outcome is known. A lost connection
+   * fails the call at once, where the packages would wait for the timeout.
    *
-   * @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_TIMEOUT` or `E_BUS_UNKNOWN_OUTCOME`, `E_BUS_AUTH`,
-   *   `E_BUS_NO_BUCKET`, `E_BUS_CLOSED`
+   * @throws {FleetError} one of the codes listed in `port.ts`
    */
-  async request({ subject, what, data, headers, isWrite }: BusRequest): Promise<Msg> {
+  async call<T>(what: string, send: () => Promise<T>, isWrite = false): Promise<T> {
     this.requireConnected(what);
-    const { protocol } = this.connection;
-    const timeout = this.options.bounds.requestTimeoutMs;
-    const request = new RequestOne(protocol.muxSubscriptions, subject, { timeout }, false);
-    // Canceled below, it rejects whether or not anybody waits.
-    request.deferred.catch(() => {});
-    this.#requests.add(request);
+    const { promise, resolve, reject } = Promise.withResolvers<T>();
+    this.#pending.add(reject);
     try {
-      protocol.request(request);
-      const reply = `${protocol.muxSubscriptions.baseInbox}${request.token}`;
-      this.connection.publish(subject, data, headers === undefined ? { reply } : { reply, headers });
-      return await Promise.race([request.timer, request.deferred]);
+      send().then(resolve, reject);
+      return await promise;
     } catch (error) {
-      // An answered one has done so itself; each time costs an error with its stack.
-      request.cancel();
       throw requestError(error, what, isWrite);
     } finally {
-      this.#requests.delete(request);
+      this.#pending.delete(reject);
     }
   }
 
-  /**
-   * Sends a JSON request of the JetStream API.
-   *
-   * @returns the answer, or its `error` member as `{ error }`
-   * @throws {FleetError} as {@link request}
-   */
-  async apiRequest(subject: string, body: unknown, what: string): Promise<Record<string, unknown>> {
-    const data = body === null ? new Uint8Array(0) : new TextEncoder().encode(JSON.stringify(body));
-    const message = await this.request({ subject, what, data, isWrite: false });
-    return jsonAnswer(message, what);
+  request({ subject, what, data, headers, isWrite }: BusRequest): Promise<Msg> {
+    const timeout = this.options.bounds.requestTimeoutMs;
+    const options = headers === undefined ? { timeout } : { timeout, headers };
+    return this.call(what, () => this.connection.request(subject, data, options), isWrite);
   }
 
-  /** As {@link apiRequest}, with an `error` thrown. */
-  async apiCall(subject: string, body: unknown, what: string): Promise<Record<string, unknown>> {
-    const answer = await this.apiRequest(subject, body, what);
-    const error = answerError(answer);
-    if (error !== null) throw apiError(error, what);
+  /** Sends a request to one of the server's JSON APIs, and throws if the answer is an error. */
+  async apiCall(subject: string, body: unknown, what: string): Promise<ApiAnswer> {
+    const data = body === null ? "" : JSON.stringify(body);
+    const answer = jsonAnswer(await this.request({ subject, what, data }), what);
+    if (answer.error) throw apiError(answer.error, what);
     return answer;
   }
 
-  async flush(timeoutMs: number): Promise<void> {
-    const timeout = Promise.withResolvers<never>();
-    const timer = setTimeout(
-      () => timeout.reject(busError("E_BUS_TIMEOUT", "Cannot flush to NATS: no answer")),
-      timeoutMs,
-    );
-    try {
-      this.requireConnected("flush to NATS");
-      const flushed = this.connection.flush();
-      flushed.catch(() => {});
-      await Promise.race([flushed, timeout.promise]);
-    } catch (error) {
-      throw requestError(error, "flush to NATS", false);
-    } finally {
-      clearTimeout(timer);
+  /** Reads the newest value or deletion under a key or a filter; null if there is none. */
+  async directGet(bucket: BucketName, filter: string): Promise<{ message: Msg; revision: number } | null> {
+    const what = `read ${bucket}/${filter}`;
+    const message = await this.request({ subject: directGetSubject(await this.apiPrefix(), bucket, filter), what });
+    const code = message.headers?.code ?? 0;
+    if (code === 404) return null;
+    if (code !== 0) throw busError("E_BUS_REJECTED", `Cannot ${what}: ${message.headers?.status}`);
+    const revision = Number(message.headers?.get("Nats-Sequence"));
+    if (Number.isSafeInteger(revision) && revision > 0) return { message, revision };
+    throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision`);
+  }
+
+  /**
+   * The prefix of the JetStream API. The devices' account imports the API under its own prefix, but a development server
+   * without accounts has only the standard one. A device finds out which by reading its own device info.
+   */
+  async apiPrefix(): Promise<string> {
+    const { deviceId } = this.options;
+    if (deviceId === undefined) return API_PREFIX;
+    if (this.#apiPrefix !== null) return this.#apiPrefix;
+    for (const prefix of [DEVICE_API_PREFIX, API_PREFIX]) {
+      const subject = directGetSubject(prefix, BUCKETS.deviceInfo, deviceKey(deviceId));
+      try {
+        await this.request({ subject, what: "find the JetStream API" });
+        this.#apiPrefix = prefix;
+        return prefix;
+      } catch (error) {
+        if (!isFleetError(error, "E_BUS_NO_BUCKET") && !isFleetError(error, "E_BUS_AUTH")) throw error;
+      }
     }
+    // The bucket does not exist yet; the next call probes again.
+    return DEVICE_API_PREFIX;
+  }
+
+  flush(timeoutMs: number): Promise<void> {
+    const what = "flush to NATS";
+    const flush = () => this.call(what, () => this.connection.flush());
+    return withDeadline(timeoutMs, what, flush, { code: "E_BUS_TIMEOUT" });
   }
 
   async close(): Promise<void> {
@@ -178,21 +172,19 @@ export class BusCore {
   }
 }
 
-/** Reads an answer that must be a JSON object. */
-export function jsonAnswer(message: Msg, what: string): Record<string, unknown> {
+function directGetSubject(apiPrefix: string, bucket: BucketName, key: string): string {
+  return `${apiPrefix}.DIRECT.GET.${streamName(bucket)}.${keySubject(bucket, key)}`;
+}
+
+/** @throws {FleetError} `E_BUS_REJECTED` unless the message is a JSON object */
+export function jsonAnswer(message: Msg, what: string): ApiAnswer {
   try {
-    const answer: unknown = JSON.parse(new TextDecoder().decode(message.data));
-    if (typeof answer === "object" && answer !== null) return answer as Record<string, unknown>;
+    const answer = message.json<unknown>();
+    if (typeof answer === "object" && answer !== null) return answer as ApiAnswer;
   } catch {
     // Reported below.
   }
-  throw busError("E_BUS_REJECTED", `Cannot ${what}: the server's answer is no JSON object`);
-}
-
-/** The `error` member of a JetStream answer, or null. */
-export function answerError(answer: Record<string, unknown>): ApiError | null {
-  const { error } = answer;
-  return typeof error === "object" && error !== null ? error as ApiError : null;
+  throw busError("E_BUS_REJECTED", `Cannot ${what}: the server's answer is not a JSON object`);
 }
 
 function busStatus(status: Status): BusStatus | null {
@@ -204,48 +196,36 @@ function busStatus(status: Status): BusStatus | null {
     case "reconnecting":
       return { kind: "reconnecting" };
     case "error":
-      return {
-        kind: isLoginRefusal(status.error) ? "auth-error" : "error",
-        message: errorText(status.error),
-      };
+      return { kind: isLoginRefusal(status.error) ? "auth-error" : "error", message: errorText(status.error) };
     default:
       return null;
   }
 }
 
-/**
- * Subject of a read of one key.
- *
- * @param apiPrefix Prefix of the API
- * @param bucket The bucket
- * @param key The key
- */
-export function directGetSubject(apiPrefix: string, bucket: BucketName, key: string): string {
-  return `${apiPrefix}.DIRECT.GET.${streamName(bucket)}.${keySubject(bucket, key)}`;
+export function isLoginRefusal(error: unknown): boolean {
+  return error instanceof errors.AuthorizationError || error instanceof errors.UserAuthenticationExpiredError;
 }
 
-/** Sends a request, as `BusCore.request` does. */
-type SendRequest = (request: { subject: string; what: string; isWrite: false }) => Promise<unknown>;
+function isCausedBy(error: unknown, kind: new (...args: never[]) => Error): boolean {
+  return error instanceof kind || (error instanceof Error && isCausedBy(error.cause, kind));
+}
 
-/**
- * Finds it. Devices are in an account that imports a part of the API under a prefix of its own; a development server
- * without accounts has the plain one only. A device tells them apart by reading its own device info.
- *
- * @param deviceId The device, or undefined for a program that may use all buckets
- * @param send Sends a request
- * @returns null when neither answers, since the bucket is not there yet
- * @throws {FleetError} as `send`, but for a missing bucket and a refused read
- */
-export async function findApiPrefix(deviceId: string | undefined, send: SendRequest): Promise<string | null> {
-  if (deviceId === undefined) return API_PREFIX;
-  for (const prefix of [DEVICE_API_PREFIX, API_PREFIX]) {
-    const subject = directGetSubject(prefix, BUCKETS.deviceInfo, deviceKey(deviceId));
-    try {
-      await send({ subject, what: "find the JetStream API", isWrite: false });
-      return prefix;
-    } catch (error) {
-      if (!isFleetError(error, "E_BUS_NO_BUCKET") && !isFleetError(error, "E_BUS_AUTH")) throw error;
-    }
+function requestError(error: unknown, what: string, isWrite: boolean): FleetError {
+  if (error instanceof FleetError) return error;
+  if (isCausedBy(error, errors.PermissionViolationError)) {
+    return busError("E_BUS_AUTH", `Cannot ${what}: the server denied permission`, error);
   }
-  return null;
+  if (isCausedBy(error, errors.NoRespondersError)) {
+    return busError("E_BUS_NO_BUCKET", `Cannot ${what}: there is no such bucket, or no JetStream`, error);
+  }
+  // The package checks the size before it sends anything.
+  if (isCausedBy(error, errors.InvalidArgumentError)) {
+    return busError("E_BUS_TOO_LARGE", `Cannot ${what}: the message exceeds the server's max_payload`, error);
+  }
+  if (isCausedBy(error, errors.ClosedConnectionError) || isCausedBy(error, errors.DrainingConnectionError)) {
+    return busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`, error);
+  }
+  if (isWrite) return busError("E_BUS_UNKNOWN_OUTCOME", `Cannot ${what}: no answer, so the outcome is unknown`, error);
+  if (isCausedBy(error, errors.TimeoutError)) return busError("E_BUS_TIMEOUT", `Cannot ${what}: no answer`, error);
+  return busError("E_BUS_UNREACHABLE", `Cannot ${what}: ${errorText(error)}`, error);
 }

@@ -1,40 +1,29 @@
 /**
- * The warning about a login that others can read. With a `nats://` URL the server decides whether there is TLS, so that a
- * fleet may work for years without it, and nobody know.
+ * The warning about an unencrypted login. With a `nats://` URL the server decides whether to use TLS, so a fleet could
+ * run without it for years unnoticed.
  *
  * @module
  */
 import type { Logger } from "../log.ts";
 import type { Bus } from "./port.ts";
 
-/** What is wrong, for a message about whose login it is. */
-export const CLEAR_LOGIN = "login travels to NATS without encryption, and whoever listens on the way can use it";
+/** Follows "your" or "the device's" in a message. */
+export const CLEAR_LOGIN = "login is sent to NATS unencrypted, so anyone on the network path can steal it";
 
-/** What helps. */
-export const CLEAR_LOGIN_HINT = "let the server offer TLS, and name it with tls://";
+export const CLEAR_LOGIN_HINT = "enable TLS on the server and use a URL that starts with tls://";
 
-/**
- * Warns now and at each later connection, where the login of this program can be read.
- *
- * @param bus The connection
- * @param log Where it is told
- * @returns a function that ends it
- */
+/** Checks now and after each reconnect. @returns a function that stops checking */
 export function warnOfClearLogin(bus: Pick<Bus, "loginInClear" | "onStatus">, log: Pick<Logger, "warn">): () => void {
-  const look = () => {
+  const check = () => {
     if (bus.loginInClear) log.warn(`the ${CLEAR_LOGIN}`, { hint: CLEAR_LOGIN_HINT });
   };
-  look();
+  check();
   return bus.onStatus(({ kind }) => {
-    if (kind === "connected") look();
+    if (kind === "connected") check();
   });
 }
 
-/**
- * Whether an address is the machine's own.
- *
- * @param address An IP address, as the runtime writes it
- */
+/** Whether traffic to an IP address, as the runtime formats it, stays on this machine. */
 export function isLoopback(address: string): boolean {
   return address === "::1" || /^(?:::ffff:)?127(?:\.\d{1,3}){3}$/i.test(address);
 }

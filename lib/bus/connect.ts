@@ -1,107 +1,95 @@
 /**
- * Connects to NATS: once, or again and again within a window; once connected, it reconnects for ever.
+ * Connects to NATS, once or with retries. An established connection reconnects forever.
  *
  * @module
  */
-import { compare, NatsConnectionImpl, parseSemVer, ProtocolHandler, TimeoutError } from "@nats-io/nats-core/internal";
 import { errorText } from "../../contracts/errors.ts";
 import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import { backoffMs, type Clock, systemClock } from "../deadline.ts";
+import { Backoff, onAbort } from "../async.ts";
+import { type Clock, systemClock } from "../deadline.ts";
 import { createAuthenticator } from "./authenticator.ts";
-import { BusCore } from "./bus_core.ts";
-import { BusConnectError, isLoginRefusal } from "./bus_error.ts";
+import { BusCore, isLoginRefusal } from "./bus_core.ts";
+import { BusConnectError, type ConnectStep } from "./bus_error.ts";
 import { NatsBus } from "./nats_bus.ts";
+import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
 import { type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
-import { type BusConnectionOptions, type DialContext, installTransport } from "./transport.ts";
+import { type BusConnectionOptions, BusTransport } from "./transport.ts";
 
 /** A failed attempt, for STATUS and the log. */
 export interface FailedAttempt {
   readonly error: BusConnectError;
   /** Counts from 1. */
   readonly attempt: number;
-  /** Pause before the next one, in ms; null when the window leaves no time for it. */
+  /** Null after the last attempt. */
   readonly retryInMs: number | null;
 }
 
-/** How long {@link connectBusWithin} tries: the last try begins at the end of the window, and takes no longer than another. */
 export interface ConnectWindow {
-  /** In ms. */
+  /** The last attempt starts when this time is up, and may take one more connect timeout. */
   readonly windowMs: number;
   /** Called after each failed attempt; must not throw. */
   readonly onAttempt?: (failed: FailedAttempt) => void;
-  /** Ends it early; the call then throws the signal's reason. */
+  /** Aborts the call, which then throws the signal's reason. */
   readonly signal?: AbortSignal;
-  /** Default {@link systemClock}. */
   readonly clock?: Clock;
 }
 
 /**
- * Tries every server once, in random order, each for at most the connect timeout (`Fleet agent upgrades, Limits`: 15 s).
+ * Tries every server once, in random order, each for at most the connect timeout.
  *
- * @param options Servers and credentials
- * @param signal Ends the attempt; the call then throws its reason
- * @throws {BusConnectError} of the server that came furthest
- * @throws {FleetError} `E_BUS_CONFIG` for options that no server makes right
+ * @param signal Aborts the call, which then throws the signal's reason
+ * @throws {BusConnectError} from the attempt that got furthest
+ * @throws {FleetError} `E_BUS_CONFIG` for invalid options
  */
 export async function connectBus(options: BusOptions, signal?: AbortSignal): Promise<NatsBus> {
-  return new NatsBus(await connectCore(resolveBusOptions(options), signal, Number.POSITIVE_INFINITY, systemClock));
+  return await connectToAny(resolveBusOptions(options), signal, Number.POSITIVE_INFINITY, systemClock);
 }
 
 /**
- * Tries again and again until a window ends, with jittered pauses (`Fleet agent upgrades, Limits`: 3 min).
+ * Retries with jittered backoff until the window ends.
  *
- * @param options Servers and credentials
- * @param window How long, and whom to tell
- * @throws {BusConnectError} of the last attempt that the window's end did not cut short
- * @throws {FleetError} `E_BUS_CONFIG` for options that no server makes right
+ * @throws {BusConnectError} from the last attempt that the end of the window did not cut short
+ * @throws {FleetError} `E_BUS_CONFIG` for invalid options
  */
 export async function connectBusWithin(options: BusOptions, window: ConnectWindow): Promise<NatsBus> {
   const { windowMs, onAttempt, signal, clock = systemClock } = window;
   const resolved = resolveBusOptions(options);
-  const { connectTimeoutMs, reconnectMinMs: minMs, reconnectMaxMs: maxMs } = resolved.bounds;
+  const backoff = new Backoff(clock, resolved.backoff);
   const endMs = clock.monotonicMs() + windowMs;
-  let told: BusConnectError | undefined;
+  let reported: BusConnectError | undefined;
   let isLast = false;
   for (let attempt = 1;; attempt++) {
     try {
-      return new NatsBus(await connectCore(resolved, signal, isLast ? endMs + connectTimeoutMs : endMs, clock));
+      return await connectToAny(resolved, signal, isLast ? endMs + resolved.bounds.connectTimeoutMs : endMs, clock);
     } catch (error) {
       if (!(error instanceof BusConnectError)) throw error;
       const leftMs = endMs - clock.monotonicMs();
-      // What the window cut short says only that it did: a login that was refused before that is what matters.
-      told = leftMs <= 0 && !isLast ? told ?? error : error;
+      // An attempt that was cut short only reports a timeout. The error before it, such as a refused login, says more.
+      reported = leftMs <= 0 && !isLast ? reported ?? error : error;
       if (leftMs <= 0 || isLast) {
-        onAttempt?.({ error: told, attempt, retryInMs: null });
-        throw told;
+        onAttempt?.({ error: reported, attempt, retryInMs: null });
+        throw reported;
       }
-      const pauseMs = backoffMs(attempt - 1, { minMs, maxMs, random: resolved.random });
-      isLast = pauseMs >= leftMs;
-      const retryInMs = Math.min(pauseMs, leftMs);
-      onAttempt?.({ error: told, attempt, retryInMs });
+      const retryInMs = Math.min(backoff.nextMs(), leftMs);
+      isLast = retryInMs === leftMs;
+      onAttempt?.({ error: reported, attempt, retryInMs });
       await clock.sleep(retryInMs, signal);
     }
   }
 }
 
-/**
- * Tries every server once, in random order.
- *
- * @param options Servers and credentials
- * @param signal Ends it; the call then throws its reason
- * @param endMs When it must be over, on the clock's monotonic scale
- * @param clock Measures it
- * @throws {BusConnectError} of the server that came furthest
- */
-export async function connectCore(
+/** @param endMs Deadline on the monotonic clock */
+async function connectToAny(
   options: ResolvedBusOptions,
   signal: AbortSignal | undefined,
   endMs: number,
   clock: Clock,
-): Promise<BusCore> {
+): Promise<NatsBus> {
+  const progress = (error: BusConnectError) => READINESS_STEPS.indexOf(error.step);
   let furthest: BusConnectError | undefined;
-  for (const [index, server] of shuffled(options.servers, options.random).entries()) {
-    // Short of time each server has its share: the first one may be the one that does not answer.
+  for (const [index, server] of shuffled(options.servers, options.backoff.random).entries()) {
+    // When time is short, each server gets a share, so an unresponsive one cannot use it all up.
     const shareMs = Math.ceil((endMs - clock.monotonicMs()) / (options.servers.length - index));
     const timeoutMs = Math.min(options.bounds.connectTimeoutMs, shareMs);
     if (furthest !== undefined && timeoutMs <= 0) break;
@@ -110,154 +98,87 @@ export async function connectCore(
     } catch (error) {
       signal?.throwIfAborted();
       if (!(error instanceof BusConnectError)) throw error;
-      if (furthest === undefined || stepIndex(error) >= stepIndex(furthest)) furthest = error;
+      if (furthest === undefined || progress(error) >= progress(furthest)) furthest = error;
     }
   }
   throw furthest;
-}
-
-function stepIndex(error: BusConnectError): number {
-  return READINESS_STEPS.indexOf(error.step);
 }
 
 function shuffled<T>(items: readonly T[], random: () => number): T[] {
   return items.map((item) => ({ item, order: random() })).sort((a, b) => a.order - b.order).map(({ item }) => item);
 }
 
+/** Dials a single server, so that a failure can name its step. Reconnects then use all of them. */
 async function connectTo(
   server: string,
   options: ResolvedBusOptions,
   timeoutMs: number,
   signal: AbortSignal | undefined,
-): Promise<BusCore> {
+): Promise<NatsBus> {
   signal?.throwIfAborted();
-  installTransport();
+  const { bounds, caFile, tlsRequired } = options;
   const lifetime = new AbortController();
-  const onAbort = () => lifetime.abort(signal?.reason);
-  signal?.addEventListener("abort", onAbort, { once: true });
-  const { caFile, tlsRequired } = options;
-  const context: DialContext = { signal: lifetime.signal, caFile, tlsRequired, step: "dns" };
-  const pace = new ReconnectPace(options);
+  using _ = onAbort(signal, () => lifetime.abort(signal?.reason));
+  const backoff = new Backoff(systemClock, options.backoff);
+  let step: ConnectStep = "dns";
+  let core: BusCore | undefined;
   try {
-    const connection = newConnection(connectionOptions(server, options, timeoutMs, context, pace, () => {
-      // The library hears of a refused login, but waits for its timeout when the server just hangs up.
-      const { connectError, lastError } = connection.protocol;
-      connectError?.(lastError ?? new Error("the server closed the connection"));
-    }));
-    await connection.protocol.dialLoop();
-    await refuseOldServer(connection);
-    // One server per attempt tells which step failed; all of them serve to reconnect.
-    addServers(connection, options.servers);
-    connection.options.timeout = options.bounds.connectTimeoutMs;
-    const core = new BusCore(connection, options, lifetime);
-    pace.begin(core);
-    return core;
+    const connectionOptions: BusConnectionOptions = {
+      servers: [server],
+      name: options.name,
+      authenticator: createAuthenticator(options.auth),
+      inboxPrefix: options.inboxPrefix,
+      timeout: timeoutMs,
+      pingInterval: bounds.pingIntervalMs,
+      maxPingOut: bounds.maxPingsOut,
+      // By default the package gives up after two refused logins in a row.
+      ignoreAuthErrorAbort: true,
+      maxReconnectAttempts: -1,
+      // Only `reconnectToServer` can also delay the first attempt, which keeps a fleet from reconnecting all at once.
+      reconnectDelayHandler: () => 0,
+      reconnectToServer: ([next]) => {
+        if (next === undefined) throw new Error("Cannot reconnect: no server is left");
+        return { server: next, delay: core === undefined ? 0 : backoff.nextMs() };
+      },
+      noAsyncTraces: true,
+      // The transport resolves names.
+      resolve: false,
+      dialContext: { signal: lifetime.signal, caFile, tlsRequired, onStep: (next) => step = next },
+      onDialFailure: (error) => core?.emit({ kind: "error", message: errorText(error) }),
+      onHangUp: () => client.abortLogin(),
+    };
+    const client = new NatsClient(connectionOptions, newTransport);
+    await client.dial();
+    await refuseOldServer(client);
+    client.configureReconnect(options.servers, bounds.connectTimeoutMs);
+    core = new BusCore(client, options, lifetime);
+    core.onStatus(({ kind }) => {
+      if (kind === "connected") backoff.reset();
+    });
+    return new NatsBus(core);
   } catch (error) {
     lifetime.abort();
-    throw connectError(error, context, timeoutMs);
-  } finally {
-    signal?.removeEventListener("abort", onAbort);
+    throw connectError(error, step, timeoutMs);
   }
 }
 
-/** What the library's `connect` makes, before it dials: its handler is needed while it does. */
-function newConnection(options: BusConnectionOptions): NatsConnectionImpl {
-  const connection: NatsConnectionImpl = Reflect.construct(NatsConnectionImpl, [options]);
-  connection.protocol = new ProtocolHandler(connection.options, connection);
-  return connection;
+function newTransport(): BusTransport {
+  return new BusTransport();
 }
 
-/** Adds the configured servers to those that the first one has announced. */
-function addServers(connection: NatsConnectionImpl, configured: readonly string[]): void {
-  const { servers } = connection.protocol;
-  const announced = servers.getServers().filter(({ gossiped }) => gossiped);
-  connection.setServers([...configured]);
-  for (const server of announced) if (servers.find(server) === undefined) servers.addServer(server.listen, true);
-}
-
-function connectionOptions(
-  server: string,
-  options: ResolvedBusOptions,
-  timeoutMs: number,
-  dialContext: DialContext,
-  pace: ReconnectPace,
-  onEnded: () => void,
-): BusConnectionOptions {
-  const { bounds } = options;
-  return {
-    servers: [server],
-    name: options.name,
-    authenticator: createAuthenticator(options.auth),
-    inboxPrefix: options.inboxPrefix,
-    timeout: timeoutMs,
-    pingInterval: bounds.pingIntervalMs,
-    maxPingOut: bounds.maxPingsOut,
-    // Two refused logins in a row end a connection of this library unless it is told otherwise.
-    ignoreAuthErrorAbort: true,
-    maxReconnectAttempts: -1,
-    // Pauses come from the handler, which alone can delay the first try after a loss as well.
-    reconnectDelayHandler: () => 0,
-    reconnectToServer: (servers) => ({ server: first(servers), delay: pace.nextPauseMs() }),
-    noAsyncTraces: true,
-    resolve: false,
-    dialContext,
-    onDialFailure: (error) => pace.dialFailed(error),
-    onEnded,
-  };
-}
-
-function first<T>(items: readonly T[]): T {
-  const [item] = items;
-  if (item === undefined) throw new Error("Cannot reconnect: no server is left");
-  return item;
-}
-
-/** Pauses between the library's own attempts to reconnect: none before the first connection, then jittered. */
-class ReconnectPace {
-  readonly #options: ResolvedBusOptions;
-  #core: BusCore | undefined;
-  #failures = 0;
-
-  constructor(options: ResolvedBusOptions) {
-    this.#options = options;
-  }
-
-  /** From the first connection on. */
-  begin(core: BusCore): void {
-    this.#core = core;
-    core.onStatus((status) => {
-      if (status.kind === "connected") this.#failures = 0;
-    });
-  }
-
-  nextPauseMs(): number {
-    if (this.#core === undefined) return 0;
-    const { bounds: { reconnectMinMs: minMs, reconnectMaxMs: maxMs }, random } = this.#options;
-    return backoffMs(this.#failures++, { minMs, maxMs, random });
-  }
-
-  dialFailed(error: unknown): void {
-    this.#core?.emit({ kind: "error", message: errorText(error) });
-  }
-}
-
-async function refuseOldServer(connection: NatsConnectionImpl): Promise<void> {
+async function refuseOldServer({ connection }: NatsClient): Promise<void> {
   const version = connection.info?.version ?? "0.0.0";
-  if (compare(parseSemVer(version), parseSemVer(NATS_SERVER_VERSION_MIN)) >= 0) return;
+  if (!isOlderVersion(version, NATS_SERVER_VERSION_MIN)) return;
   await connection.close();
-  throw new BusConnectError("nats", `Cannot use NATS server ${version}: want ${NATS_SERVER_VERSION_MIN} or newer`, {
-    code: "E_BUS_SERVER_TOO_OLD",
-  });
+  const message = `Cannot use NATS server ${version}: ${NATS_SERVER_VERSION_MIN} or newer is required`;
+  throw new BusConnectError("nats", message, { code: "E_BUS_SERVER_TOO_OLD" });
 }
 
-function connectError(error: unknown, context: DialContext, timeoutMs: number): unknown {
-  if (error instanceof BusConnectError) return error;
-  if (isLoginRefusal(error)) {
-    return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(error)}`, {
-      code: "E_BUS_AUTH",
-      cause: error,
-    });
+function connectError(cause: unknown, step: ConnectStep, timeoutMs: number): BusConnectError {
+  if (cause instanceof BusConnectError) return cause;
+  if (isLoginRefusal(cause)) {
+    return new BusConnectError("nats", `Cannot log in to NATS: ${errorText(cause)}`, { code: "E_BUS_AUTH", cause });
   }
-  const why = error instanceof TimeoutError ? `no answer within ${timeoutMs} ms` : errorText(error);
-  return new BusConnectError(context.step, `Cannot connect to NATS: ${why}`, { cause: error });
+  const why = cause instanceof errors.TimeoutError ? `no answer within ${timeoutMs} ms` : errorText(cause);
+  return new BusConnectError(step, `Cannot connect to NATS: ${why}`, { cause });
 }

@@ -1,5 +1,5 @@
 /**
- * What a JetStream consumer says of a message in its reply subject.
+ * Tracks a reader's progress: the position of each delivered message, and when the reader has caught up.
  *
  * @module
  */
@@ -23,14 +23,7 @@ const DOT = 0x2e;
 const ZERO = 0x30;
 const DIGITS_MAX = 15;
 
-/**
- * Where the numbers begin in the reply subjects of a consumer. It is the same for all of its messages, since only what
- * follows differs.
- *
- * @param reply Reply subject of one of its messages
- * @param consumer Its name
- * @returns -1 when the subject is not one of that consumer
- */
+/** The offset of the numbers in a consumer's reply subjects, which never changes; -1 for any other subject. */
 export function deliveryStart(reply: string, consumer: string): number {
   if (!reply.startsWith(PREFIX)) return -1;
   const at = reply.indexOf(`.${consumer}.`, PREFIX.length);
@@ -39,11 +32,10 @@ export function deliveryStart(reply: string, consumer: string): number {
 
 /**
  * Parses `$JS.ACK.<stream>.<consumer>.<deliveries>.<stream seq>.<consumer seq>.<nanos>.<pending>`, or the longer form
- * with `<domain>.<account>` before the stream and a token at the end (NATS ADR-15). It runs for every message of a
- * snapshot, so that it splits no text.
+ * with `<domain>.<account>` before the stream and a trailing token (NATS ADR-15). It runs for every message of a
+ * snapshot, so it avoids splitting strings.
  *
- * @param reply Reply subject
- * @param start What {@link deliveryStart} gave
+ * @param start The result of {@link deliveryStart}
  * @returns null for anything else
  */
 export function parseDelivery(reply: string, start: number): Delivery | null {
@@ -79,13 +71,11 @@ function parseDigits(reply: string, start: number, end: number): number {
 }
 
 /**
- * Decides that a reader of newest values is complete.
+ * Decides when a reader has received every key that existed when it opened.
  *
- * The server's count of pending messages is a hint only: while keys are written again during the read, it reaches zero
- * too early or never does (measured with nats-server 2.10.27 and 2.15.1). What is certain is order: the server sends
- * the newest values that were there, by revision, and then what came after, by revision. So when the count says zero, or
- * the server says that it is idle, the newest revision under the filter is asked for; once that one or a later one has
- * come, so has every key that was there.
+ * The server's pending count is only a hint: when keys are rewritten during the read, it reaches zero too early or
+ * never. Order is reliable: messages arrive by revision. So when the count reaches zero or the server is idle, we ask
+ * for the newest revision under the filter. Once that one or a later one has arrived, so has every key.
  */
 export class CaughtUp {
   readonly #askNewest: () => Promise<number>;
@@ -95,16 +85,13 @@ export class CaughtUp {
   #asking = false;
   #ended = false;
 
-  /**
-   * @param askNewest The newest revision under the filter, 0 for none
-   * @param onCaughtUp Called once
-   */
+  /** @param askNewest Reads the newest revision under the filter, 0 if there is none */
   constructor(askNewest: () => Promise<number>, onCaughtUp: () => void) {
     this.#askNewest = askNewest;
     this.#onCaughtUp = onCaughtUp;
   }
 
-  /** An entry has been handed over. */
+  /** An entry was delivered. */
   entry(revision: number, pending: number): void {
     this.#lastRevision = revision;
     if (this.#ended) return;
@@ -117,7 +104,7 @@ export class CaughtUp {
     if (!this.#ended) void this.#ask();
   }
 
-  /** The reader is over: nothing is called any more. */
+  /** Prevents any further callback. */
   stop(): void {
     this.#ended = true;
   }
@@ -127,11 +114,11 @@ export class CaughtUp {
     this.#asking = true;
     try {
       const newest = await this.#askNewest();
-      // The first answer stands: under steady writes a later one would move away for ever.
+      // Keep the lowest answer: under steady writes the target would otherwise keep moving.
       this.#target = Math.min(this.#target, newest);
       if (!this.#ended && this.#lastRevision >= this.#target) this.#finish();
     } catch {
-      // The server's next sign of idleness asks again.
+      // The next idle heartbeat retries.
     } finally {
       this.#asking = false;
     }

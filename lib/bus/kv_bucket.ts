@@ -1,26 +1,24 @@
 /**
- * One bucket by the plain JetStream API.
- *
- * The client library's own bucket asks for stream info to bind and for consumer info to read keys, which a device may
- * not, and writes purges; these requests are the ones that `devicePermissions` grants.
+ * A bucket over direct gets and plain publishes, which `devicePermissions` grants. It stands in for `@nats-io/kv`,
+ * which would add 93 kB to the agent (docs/decisions/0009-bus-over-nats.md).
  *
  * @module
  */
-import { headers, type Msg, type MsgHdrs } from "@nats-io/nats-core/internal";
+import type { MsgHdrs } from "@nats-io/nats-core";
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
 import { keySubject } from "../../contracts/subjects.ts";
-import { answerError, type BusCore, directGetSubject, jsonAnswer } from "./bus_core.ts";
+import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
 import { checkFilter, checkKey } from "./key.ts";
+import { headers } from "./nats_core.ts";
 import type { BusEntry, KvBucket, WatchEvent, WriteResult } from "./port.ts";
+import { OPERATION_HEADER } from "./push_reader.ts";
 import { readSnapshot, type SnapshotResult } from "./snapshot.ts";
 import { watchKeys } from "./watch.ts";
 
-const OPERATION_HEADER = "KV-Operation";
 const EXPECTED_HEADER = "Nats-Expected-Last-Subject-Sequence";
 const EMPTY = new Uint8Array(0);
 
-/** A bucket of a connection. */
 export class NatsBucket implements KvBucket {
   readonly name: BucketName;
   readonly #core: BusCore;
@@ -40,7 +38,7 @@ export class NatsBucket implements KvBucket {
   async put(key: string, value: Uint8Array): Promise<number> {
     const result = await this.#write(key, value, null, false);
     if (result.ok) return result.revision;
-    throw busError("E_BUS_REJECTED", `Cannot write ${this.name}/${key}: conflict without a condition`);
+    throw busError("E_BUS_REJECTED", `Cannot write ${this.name}/${key}: conflict on an unconditional write`);
   }
 
   async create(key: string, value: Uint8Array): Promise<WriteResult> {
@@ -72,54 +70,43 @@ export class NatsBucket implements KvBucket {
   /** The newest value or deletion of a key. */
   async #newest(key: string): Promise<BusEntry | null> {
     checkKey(key);
-    const what = `read ${this.name}/${key}`;
-    const subject = directGetSubject(await this.#core.apiPrefix(), this.name, key);
-    const message = await this.#core.request({ subject, what, isWrite: false });
-    const code = message.headers?.code ?? 0;
-    if (code === 404) return null;
-    if (code !== 0) throw busError("E_BUS_REJECTED", `Cannot ${what}: ${message.headers?.status}`);
-    return storedEntry(key, message, what);
+    const found = await this.#core.directGet(this.name, key);
+    if (found === null) return null;
+    const { message, revision } = found;
+    const receivedAtMs = Date.parse(message.headers?.get("Nats-Time-Stamp") ?? "");
+    if (Number.isNaN(receivedAtMs)) {
+      throw busError("E_BUS_REJECTED", `Cannot read ${this.name}/${key}: the answer has no timestamp`);
+    }
+    const deleted = (message.headers?.get(OPERATION_HEADER) ?? "") !== "";
+    return { key, value: deleted ? EMPTY : message.data, revision, receivedAtMs, deleted };
   }
 
   async #write(key: string, value: Uint8Array, expected: number | null, isDeletion: boolean): Promise<WriteResult> {
     checkKey(key);
     const what = `write ${this.name}/${key}`;
     if (value.length > this.#valueMaxBytes) {
-      const message = `Cannot ${what}: ${value.length} bytes, want at most ${this.#valueMaxBytes}`;
+      const message = `Cannot ${what}: ${value.length} bytes, the limit is ${this.#valueMaxBytes}`;
       throw busError("E_BUS_TOO_LARGE", message);
     }
     const message = await this.#core.request({
       subject: keySubject(this.name, key),
       what,
       data: value,
-      ...writeHeaders(expected, isDeletion),
+      headers: writeHeaders(expected, isDeletion),
       isWrite: true,
     });
-    const answer = jsonAnswer(message, what);
-    const error = answerError(answer);
-    if (error !== null && error.err_code === API_ERROR.wrongLastSequence) return { ok: false };
-    if (error !== null) throw apiError(error, what);
-    if (typeof answer.seq !== "number") throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision`);
-    return { ok: true, revision: answer.seq };
+    const { error, seq } = jsonAnswer(message, what);
+    if (error?.err_code === API_ERROR.wrongLastSequence) return { ok: false };
+    if (error) throw apiError(error, what);
+    if (typeof seq !== "number") throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision`);
+    return { ok: true, revision: seq };
   }
 }
 
-function writeHeaders(expected: number | null, isDeletion: boolean): { headers?: MsgHdrs } {
-  if (expected === null && !isDeletion) return {};
+function writeHeaders(expected: number | null, isDeletion: boolean): MsgHdrs | undefined {
+  if (expected === null && !isDeletion) return undefined;
   const fields = headers();
   if (expected !== null) fields.set(EXPECTED_HEADER, String(expected));
   if (isDeletion) fields.set(OPERATION_HEADER, "DEL");
-  return { headers: fields };
-}
-
-/** The answer to a direct read. */
-function storedEntry(key: string, message: Msg, what: string): BusEntry {
-  const fields = message.headers;
-  const revision = Number(fields?.get("Nats-Sequence"));
-  const receivedAtMs = Date.parse(fields?.get("Nats-Time-Stamp") ?? "");
-  if (!Number.isSafeInteger(revision) || revision <= 0 || Number.isNaN(receivedAtMs)) {
-    throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision or time`);
-  }
-  const deleted = (fields?.get(OPERATION_HEADER) ?? "") !== "";
-  return { key, value: deleted ? EMPTY : message.data, revision, receivedAtMs, deleted };
+  return fields;
 }

@@ -11,7 +11,7 @@ import { busError } from "./bus_error.ts";
 import { NatsBucket } from "./kv_bucket.ts";
 import type { Bus, BusStatus, KvBucket } from "./port.ts";
 
-/** Buckets of which a device may read the keys below its id, and not the id itself. */
+/** Buckets in which a device may read the keys below its id, but not the id itself. */
 const MANY_KEYS: ReadonlySet<BucketName> = new Set([
   BUCKETS.desiredState,
   BUCKETS.deploymentStatus,
@@ -19,10 +19,9 @@ const MANY_KEYS: ReadonlySet<BucketName> = new Set([
   BUCKETS.systemUpgradeStatus,
 ]);
 
-/** Any key tells whether a bucket is there; this one is never written. */
+/** Reading any key shows whether the bucket exists. This one is never written. */
 const ABSENT_KEY = "_bind";
 
-/** A connection that reconnects for ever. What only the operator may do is refused by the server for others. */
 export class NatsBus implements Bus {
   readonly core: BusCore;
 
@@ -36,7 +35,7 @@ export class NatsBus implements Bus {
       await bucket.get(this.#bindKey(name));
     } catch (error) {
       if (!isFleetError(error, "E_BUS_AUTH")) throw error;
-      throw busError("E_BUS_NO_BUCKET", `Cannot bind bucket ${name}: the server forbids it`, error);
+      throw busError("E_BUS_NO_BUCKET", `Cannot bind bucket ${name}: the server denied permission`, error);
     }
     return bucket;
   }
@@ -73,19 +72,13 @@ export class NatsBus implements Bus {
   }
 }
 
-/**
- * Local clock minus server clock. The server's clock is read at about the middle of the round trip, so that the error is
- * at most half of it.
- *
- * @param core The connection
- * @returns ms, rounded; null when the server does not answer or may not be asked
- */
+/** Assumes that the server read its clock halfway through the round trip, so the error is at most half of it. */
 export async function measureClockSkewMs(core: BusCore): Promise<number | null> {
   try {
     const sentAtMs = Date.now();
     const startMs = performance.now();
-    const answer = await core.apiRequest(USER_INFO_SUBJECT, null, "ask for the server's time");
-    // The wall clock may be set meanwhile; the duration must not be.
+    const answer = await core.apiCall(USER_INFO_SUBJECT, null, "ask for the server's time");
+    // Monotonic, because the wall clock may jump meanwhile.
     const roundTripMs = performance.now() - startMs;
     const server = answer.server as { time?: unknown } | undefined;
     const serverMs = Date.parse(String(server?.time));

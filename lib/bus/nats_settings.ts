@@ -1,7 +1,6 @@
 /**
- * How a configuration file says where NATS is and who the program is there.
- *
- * Secrets stand in files of their own; neither a secret nor a login in a URL is ever taken from a configuration.
+ * How a program reaches NATS: the `nats` section of its configuration, and the connection options built from it. A
+ * configuration never contains a secret, only the path of a file that does.
  *
  * @module
  */
@@ -30,11 +29,12 @@ import {
   WATCH_HEARTBEAT_MS,
 } from "../../contracts/limits.ts";
 import { consumerNamePrefix, deliveryPrefix, inboxPrefix } from "../../contracts/subjects.ts";
+import type { BackoffOptions } from "../deadline.ts";
 
 const SERVER_URL_REGEXP = /^(?:nats|tls):\/\/(?:\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(?::[0-9]{1,5})?\/?$/;
 
 const serverUrl: Decoder<string> = text({
-  // The value stays out of the message: a mistaken one may hold a password.
+  // The message omits the value, which may contain a password.
   what: "a NATS URL such as tls://host:4222, without a user",
   maxChars: 512,
   pattern: SERVER_URL_REGEXP,
@@ -46,37 +46,30 @@ const user = refined(shortText, (value, path) => {
 });
 
 const natsShape = object({
-  /** Every one of them leads to the same cluster. */
+  /** All of them must belong to the same cluster. */
   servers: list(serverUrl, NATS_SERVERS_MAX, 1),
   user: optional(user),
   passwordFile: optional(absolutePath),
   tokenFile: optional(absolutePath),
   /** A NATS credentials file: user JWT and nkey seed. */
   credentialsFile: optional(absolutePath),
-  /** Roots in PEM, trusted beside the system's; with it a server without TLS is refused. */
+  /** PEM roots, trusted in addition to the system's. Setting it makes TLS mandatory. */
   caFile: optional(absolutePath),
 });
 
-/** The settings. */
 export type NatsSettings = Decoded<typeof natsShape>;
 
-/** Decodes the settings. */
 export const natsSettings: Decoder<NatsSettings> = refined(natsShape, (value, path) => {
   const { user, passwordFile, tokenFile, credentialsFile } = value;
   if ((user === undefined) !== (passwordFile === undefined)) {
-    throw decodeError(`${path}.user`, "stands with passwordFile, and one without the other says nothing");
+    throw decodeError(`${path}.user`, "must be set together with passwordFile");
   }
   if ([user, tokenFile, credentialsFile].filter((login) => login !== undefined).length > 1) {
-    throw decodeError(path, "has more than one login, want one of user with passwordFile, tokenFile, credentialsFile");
+    throw decodeError(path, "has more than one login; use either user with passwordFile, tokenFile or credentialsFile");
   }
   return value;
 });
 
-/**
- * Who the program is.
- *
- * @param settings The settings
- */
 export function natsAuth(settings: NatsSettings): BusAuth {
   const { user, passwordFile, tokenFile, credentialsFile } = settings;
   if (user !== undefined && passwordFile !== undefined) {
@@ -87,19 +80,14 @@ export function natsAuth(settings: NatsSettings): BusAuth {
   return { kind: "none" };
 }
 
-/** A file that nobody but its owner and group may open. */
+/** A file that must be accessible only to its owner and group. */
 export interface SecretFile {
   /** The field that names it. */
   readonly field: string;
   readonly path: string;
 }
 
-/**
- * The files that hold the login.
- *
- * @param settings The settings
- * @param field Where the settings stand. Default `nats`
- */
+/** @param field Path of the settings within the configuration */
 export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretFile[] {
   return (["passwordFile", "tokenFile", "credentialsFile"] as const).flatMap((name) => {
     const path = settings[name];
@@ -107,10 +95,9 @@ export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretF
   });
 }
 
-/** A secret: a file, read again for each connection so that it can be replaced in place, or its value. */
+/** A file is reread for each connection, so the secret can be rotated in place. */
 export type Secret = { readonly file: string } | { readonly value: string };
 
-/** Who the program says it is. */
 export type BusAuth =
   | { readonly kind: "none" }
   | { readonly kind: "password"; readonly user: string; readonly password: Secret }
@@ -118,7 +105,7 @@ export type BusAuth =
   /** A NATS credentials file: a user JWT and its nkey seed. */
   | { readonly kind: "credentials"; readonly credentials: Secret };
 
-/** Times of a connection. Defaults are those of `contracts/limits.ts`; tests shorten them. */
+/** The defaults are in `contracts/limits.ts`; tests shorten them. */
 export interface BusBounds {
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
@@ -130,21 +117,19 @@ export interface BusBounds {
   readonly watchHeartbeatMs: number;
 }
 
-/** Options of a connection. */
 export interface BusOptions {
-  /** `nats://host:port` or `tls://host:port`; every one of them leads to the same cluster. */
+  /** `nats://host:port` or `tls://host:port`, all in the same cluster. */
   readonly servers: readonly string[];
   /** Name of the connection in the server's monitoring. */
   readonly name: string;
   readonly auth: BusAuth;
   /**
-   * The device as which the program connects: inbox, consumer names and requests are then those that
-   * `devicePermissions` grants, in the account of the devices or, for development, in the one of the buckets. Absent
-   * for a program that may use all buckets.
+   * Set for a device: its inbox, consumer names and requests then stay within `devicePermissions`. Absent for a program
+   * that may use all buckets.
    */
   readonly deviceId?: string;
   readonly tls?: {
-    /** Roots in PEM that are trusted beside those of the system; read again for each connection. */
+    /** PEM roots, trusted in addition to the system's; reread for each connection. */
     readonly caFile?: string;
     /** Refuses a server without TLS. Default: true with a `caFile` or a `tls://` URL. */
     readonly required?: boolean;
@@ -178,30 +163,27 @@ export interface ResolvedBusOptions {
   readonly caFile: string | undefined;
   readonly tlsRequired: boolean;
   readonly bounds: BusBounds;
-  readonly random: () => number;
+  /** Delays between attempts to connect, reconnect or reopen a watch. */
+  readonly backoff: Required<BackoffOptions>;
 }
 
-/** Inboxes and consumers of programs that are not devices; no device may listen below it. */
+/** For programs other than the agent. No device may subscribe below this prefix. */
 const PROGRAM_INBOX_PREFIX = "_INBOX_fleet";
 const PROGRAM_CONSUMER_PREFIX = "fleet_";
 
-/**
- * Fills in defaults and checks the servers.
- *
- * @param options What the caller gave
- * @throws {FleetError} `E_BUS_CONFIG` (permanent) for a URL that is none or has a password in it, and for no servers
- */
+/** @throws {FleetError} `E_BUS_CONFIG` for an invalid URL, one with a login, or too few or too many servers */
 export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
   const { servers, name, auth, deviceId, tls = {} } = options;
   if (servers.length === 0 || servers.length > NATS_SERVERS_MAX) {
     throw configError(`Cannot use ${servers.length} NATS servers: 1 to ${NATS_SERVERS_MAX} are allowed`);
   }
   for (const server of servers) {
-    // The URL itself stays out of the message: a mistaken one may hold a password.
+    // The message omits the URL, which may contain a password.
     if (!SERVER_URL_REGEXP.test(server)) {
-      throw configError("Cannot use a NATS server URL: want nats://host:port or tls://host:port without a user");
+      throw configError("Cannot use a NATS server URL: expected nats://host:port or tls://host:port without a user");
     }
   }
+  const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
   return {
     servers,
     name,
@@ -212,8 +194,8 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
     caFile: tls.caFile,
     tlsRequired: tls.required ?? (tls.caFile !== undefined || servers.some((server) => server.startsWith("tls:"))),
-    bounds: { ...DEFAULT_BOUNDS, ...options.bounds },
-    random: options.random ?? Math.random,
+    bounds,
+    backoff: { minMs: bounds.reconnectMinMs, maxMs: bounds.reconnectMaxMs, random: options.random ?? Math.random },
   };
 }
 

@@ -1,5 +1,5 @@
 /**
- * Reads every newest value under a filter, whole or not at all.
+ * Reads the newest value of every key under a filter, completely or not at all.
  *
  * @module
  */
@@ -9,23 +9,18 @@ import { SNAPSHOT_HEARTBEAT_MS } from "../../contracts/limits.ts";
 import { busError } from "./bus_error.ts";
 import type { BusCore } from "./bus_core.ts";
 import type { BusEntry } from "./port.ts";
-import { openPushReader, type PushReader } from "./push_reader.ts";
+import { PushReader } from "./push_reader.ts";
 
-/** What a snapshot has read. */
 export interface SnapshotResult {
   readonly entries: number;
   readonly lastRevision: number;
 }
 
 /**
- * Reads a snapshot: every key that was there when it began, each at least once, and in the order of revisions, so that
- * the whole is the state of the bucket at its last revision.
+ * Implements `KvBucket.snapshot`. Entries arrive in revision order, so together they are the bucket's state at the last
+ * revision.
  *
- * @param core The connection
- * @param bucket The bucket
- * @param source Key filter, and the first revision
- * @param onEntry Called for each entry; see `KvBucket.snapshot`
- * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` when it did not complete: a gap, a lost connection, no progress
+ * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` after a gap, a lost connection or a stall
  */
 export async function readSnapshot(
   core: BusCore,
@@ -36,45 +31,45 @@ export async function readSnapshot(
   const { snapshotStallMs } = core.options.bounds;
   const what = `snapshot ${bucket}/${filter}`;
   const done = Promise.withResolvers<void>();
-  // Rejections that come before anybody waits are not unhandled.
+  // It may reject before it is awaited.
   done.promise.catch(() => {});
-  const handed = new HandedKeys();
+  const delivered = new DeliveredKeys();
   let entries = 0;
   let lastRevision = 0;
-  let taken = 0;
+  let received = 0;
 
-  const take = (entry: BusEntry): void => {
-    taken++;
+  const receive = (entry: BusEntry): void => {
+    received++;
     lastRevision = entry.revision;
     if (!entry.deleted) {
       entries++;
-      handed.add(entry.key);
+      delivered.add(entry.key);
       onEntry(entry);
-    } else if (handed.delete(entry.key) || from > 0) {
+    } else if (delivered.delete(entry.key) || from > 0) {
       onEntry(entry);
     }
   };
 
-  let takenBefore = 0;
+  let receivedBefore = 0;
   const stall = setInterval(() => {
-    if (taken === takenBefore) {
-      const message = `Cannot ${what}: no progress within ${snapshotStallMs} ms after ${taken} entries`;
+    if (received === receivedBefore) {
+      const message = `Cannot ${what}: no progress within ${snapshotStallMs} ms after ${received} entries`;
       done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", message));
     }
-    takenBefore = taken;
+    receivedBefore = received;
   }, snapshotStallMs);
 
   let reader: PushReader | undefined;
   try {
-    reader = await openPushReader(core, {
+    reader = await PushReader.open(core, {
       bucket,
       filter,
       from,
       heartbeatMs: Math.min(SNAPSHOT_HEARTBEAT_MS, snapshotStallMs),
-      // Lack of progress ends it earlier.
+      // The stall timer covers silence.
       silentIntervalsMax: Number.POSITIVE_INFINITY,
     }, {
-      onEntry: take,
+      onEntry: receive,
       onCaughtUp: done.resolve,
       onFlowControl: (answer) => answer(),
       onLoss: (error) => done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot ${what}: ${error.message}`, error)),
@@ -82,8 +77,8 @@ export async function readSnapshot(
     await done.promise;
     return { entries, lastRevision };
   } catch (error) {
-    // Entries may come before the answer to the creation, and the loss between the two.
-    if (taken === 0 || isFleetError(error, "E_BUS_SNAPSHOT_INCOMPLETE")) throw error;
+    // Entries can arrive, and the connection can drop, before the server confirms the consumer.
+    if (received === 0 || isFleetError(error, "E_BUS_SNAPSHOT_INCOMPLETE")) throw error;
     throw busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot ${what}: ${errorText(error)}`, error);
   } finally {
     clearInterval(stall);
@@ -92,10 +87,10 @@ export async function readSnapshot(
 }
 
 /**
- * Keys that were handed over: only for them is a later deletion news. Most snapshots meet no deletion, and a set costs a
- * third of their time, so that it is made when the first one comes.
+ * The keys delivered so far: only their deletions are reported. Most snapshots see no deletion, and a set would cost a
+ * third of their time, so it is built at the first one.
  */
-class HandedKeys {
+class DeliveredKeys {
   #list: string[] = [];
   #set: Set<string> | undefined;
 

@@ -1,17 +1,6 @@
-/**
- * A snapshot as a map.
- *
- * @module
- */
 import type { BusEntry, KvBucket } from "./port.ts";
 
-/**
- * Reads a complete snapshot: the newest value of every key that is there when it ends.
- *
- * @param bucket The bucket
- * @param filter Key filter
- * @throws {FleetError} as {@link KvBucket.snapshot}
- */
+/** The newest value of every key that exists when the snapshot ends. Throws like {@link KvBucket.snapshot}. */
 export async function snapshotMap(bucket: KvBucket, filter: string): Promise<Map<string, BusEntry>> {
   const entries = new Map<string, BusEntry>();
   await bucket.snapshot(filter, (entry) => {

@@ -1,34 +1,34 @@
 /**
- * Carries the NATS protocol over a connection of the runtime itself.
+ * Carries the NATS protocol over Deno's sockets.
  *
- * The client library's own transport goes through `node:net`, where a login that the server refuses can end the whole
- * process: the runtime emits `error` on a socket whose listeners are gone. It also checks the certificate of an IP
- * address against the name `localhost`. This one has neither, says which step of a connection failed, and ends an
- * attempt when it is told to.
+ * `@nats-io/transport-node` goes through `node:net`, where a refused login can crash the process: the runtime emits
+ * `error` on a socket that has no listeners left. It also verifies the certificate of an IP address against the name
+ * `localhost`. This transport does neither, reports which step failed, and can be aborted.
  *
  * @module
  */
-import { type ConnectionOptions, type Server, setTransportFactory, type Transport } from "@nats-io/nats-core/internal";
+import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
 import { NATS_INFO_MAX_BYTES } from "../../contracts/limits.ts";
+import { onAbort } from "../async.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep } from "./bus_error.ts";
+import type { Transport } from "./nats_core.ts";
 import { isLoopback } from "./clear_login.ts";
 
-/** Options that {@link BusTransport} understands beside those of the library. */
+/** The package passes these extra options through to {@link BusTransport}. */
 export interface BusConnectionOptions extends ConnectionOptions {
   readonly dialContext: DialContext;
-  /** Called when a dial failed. */
   readonly onDialFailure: (error: unknown) => void;
-  /** Called when the other side ended a connection: the library goes on waiting for the answer to a login. */
-  readonly onEnded: () => void;
+  /** Called when the peer closes the connection. */
+  readonly onHangUp: () => void;
 }
 
 const READ_BUFFER_BYTES = 65_536;
 
-/** One connection to one server, from the dial to the end. */
+/** One connection to one server. The package creates a new transport for each attempt. */
 export class BusTransport implements Transport {
   readonly lang = "harmony-fleet";
   readonly version = "1";
@@ -40,33 +40,23 @@ export class BusTransport implements Transport {
   #options: { ignoreClusterUpdates?: boolean } = {};
   #tlsRequired = false;
   #done = false;
-  #onEnded = () => {};
+  #onHangUp = () => {};
   #outbound: Uint8Array[] = [];
   #writing = false;
   readonly #dialing = new AbortController();
   readonly #closed = Promise.withResolvers<void | Error>();
 
   async connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const { dialContext, onDialFailure, onEnded } = options as BusConnectionOptions;
-    this.#onEnded = onEnded;
+    const { dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
+    this.#onHangUp = onHangUp;
     const signal = AbortSignal.any([this.#dialing.signal, dialContext.signal]);
-    const attempt: DialContext = {
-      ...dialContext,
-      signal,
-      get step() {
-        return dialContext.step;
-      },
-      set step(step) {
-        dialContext.step = step;
-      },
-    };
     try {
-      const { address, conn, greeting, encrypted } = await dial(server, attempt);
+      const { address, conn, greeting, encrypted } = await dial(server, { ...dialContext, signal });
       if (this.#done || signal.aborted) {
         conn.close();
         throw signal.reason;
       }
-      dialContext.step = "nats";
+      dialContext.onStep("nats");
       this.#conn = conn;
       this.#greeting = greeting;
       this.#encrypted = encrypted;
@@ -87,7 +77,7 @@ export class BusTransport implements Transport {
     return this.#encrypted;
   }
 
-  /** Whether others can read what is sent: it leaves the machine without encryption. */
+  /** Whether traffic leaves the machine unencrypted. */
   get inClear(): boolean {
     return this.#inClear;
   }
@@ -95,10 +85,10 @@ export class BusTransport implements Transport {
   async *[Symbol.asyncIterator](): AsyncIterableIterator<Uint8Array> {
     const conn = this.#conn;
     if (conn === undefined) return;
-    let problem: Error | undefined = new Error("the server broke the protocol");
+    let problem: Error | undefined = new Error("the server violated the protocol");
     try {
       if (this.#greeting !== undefined) {
-        // Where TLS is demanded, a host that was named before it is none to take a login to.
+        // If TLS is required, never send a login to a host that was announced before the handshake.
         this.#options.ignoreClusterUpdates = this.#tlsRequired;
         yield this.#greeting;
         this.#options.ignoreClusterUpdates = false;
@@ -107,14 +97,14 @@ export class BusTransport implements Transport {
       while (!this.#done) {
         const count = await conn.read(buffer);
         if (count === null) break;
-        // Values that programs keep are views of what is yielded: a copy of the right size pins nothing else.
+        // Callers keep views of these bytes; an exact-size copy avoids pinning the whole buffer.
         yield buffer.slice(0, count);
       }
       problem = undefined;
     } catch (error) {
       problem = error instanceof Error ? error : new Error(String(error));
     } finally {
-      if (!this.#done) this.#onEnded();
+      if (!this.#done) this.#onHangUp();
       this.#end(problem);
     }
   }
@@ -134,7 +124,7 @@ export class BusTransport implements Transport {
         for (const frame of frames) await this.#writeAll(this.#conn, frame);
       }
     } catch {
-      // The reading side sees the same loss, and ends the connection.
+      // The read loop sees the same failure and closes the connection.
     } finally {
       this.#writing = false;
     }
@@ -145,7 +135,7 @@ export class BusTransport implements Transport {
   }
 
   close(error?: Error): Promise<void> {
-    // The library waits for a close only of what was open; an attempt is ended without a word.
+    // The package expects `closed()` to resolve only for a connection that was open.
     if (this.#conn === undefined) this.discard();
     else this.#end(error);
     return Promise.resolve();
@@ -174,123 +164,93 @@ export class BusTransport implements Transport {
   }
 
   #closeConn(): void {
-    const conn = this.#conn;
+    closeQuietly(this.#conn);
     this.#conn = undefined;
     this.#outbound = [];
-    try {
-      conn?.close();
-    } catch {
-      // Closed already by the other side.
-    }
   }
 }
 
-/** Makes the library use this transport, for every connection of the process. Names are resolved by {@link dial}. */
-export function installTransport(): void {
-  setTransportFactory({ factory: () => new BusTransport() });
-}
-
-/** Where to. */
-export interface DialTarget {
+interface DialTarget {
   readonly hostname: string;
   readonly port: number;
-  /** Name that the certificate must have; the host's own when empty. */
+  /** The name to verify the certificate against; `hostname` if empty. */
   readonly tlsName: string;
 }
 
-/** What one attempt shares with the code that waits for it. */
-export interface DialContext {
-  /** Ends the attempt. */
+interface DialContext {
   readonly signal: AbortSignal;
   readonly caFile: string | undefined;
   readonly tlsRequired: boolean;
-  /** Where the attempt stands, so that a timeout can name its step. */
-  step: ConnectStep;
+  /** Reports progress, so that a timeout can name its step. */
+  readonly onStep: (step: ConnectStep) => void;
 }
 
-/** An open connection, and the bytes that were read from it already. */
-export interface Dialed {
+interface Dialed {
   readonly conn: Deno.TcpConn | Deno.TlsConn;
-  /** What the server said before TLS: anybody on the way may have written it. */
+  /** Received before TLS, so anyone on the path could have forged it. */
   readonly greeting: Uint8Array;
   readonly encrypted: boolean;
-  /** Address of the other side. */
+  /** The peer's IP address. */
   readonly address: string;
 }
 
 interface Greeting {
-  /** Its line, and what came with it. */
+  /** The `INFO` line and any bytes that arrived with it. */
   readonly bytes: Uint8Array;
   readonly lineBytes: number;
   readonly offersTls: boolean;
 }
 
 /**
- * Connects. TLS is used whenever the server offers it, and the certificate is checked against the name or the IP
- * address that was dialed.
+ * Resolves the name, connects, reads the greeting, and upgrades to TLS whenever the server offers it. The certificate
+ * is verified against the name or IP address that was dialed.
  *
- * @param target Where to
- * @param context Signal, TLS settings and progress
  * @throws {BusConnectError} with the step that failed
  */
 export async function dial(target: DialTarget, context: DialContext): Promise<Dialed> {
-  // Before there is a connection: a server waits two seconds for the handshake, of which a slow device has none to lose.
+  // Read these first: the server allows two seconds for the handshake, and a slow device needs all of it.
   const authorities = context.tlsRequired ? readAuthorities(context) : null;
-  context.step = "dns";
+  context.onStep("dns");
   await resolveName(target.hostname, context.signal);
-  context.step = "network";
+  context.onStep("network");
   const conn = await openTcp(target, context.signal);
   const address = conn.remoteAddr.hostname;
-  const close = closeOnce(conn);
-  context.signal.addEventListener("abort", close, { once: true });
+  using _ = onAbort(context.signal, () => closeQuietly(conn));
   try {
-    context.step = "nats";
+    context.onStep("nats");
     const greeting = await readGreeting(conn);
-    context.step = "tls";
+    context.onStep("tls");
     if (!greeting.offersTls) {
       if (context.tlsRequired) throw new BusConnectError("tls", "Cannot connect to NATS: the server offers no TLS");
       return { conn, greeting: greeting.bytes, encrypted: false, address };
     }
     const caCerts = authorities ?? readAuthorities(context);
     const tlsConn = await openTls(conn, target, caCerts, context.signal);
-    // What follows the greeting in clear would be taken for what the server says over TLS.
+    // Drop any plaintext after the greeting: it would be mistaken for data received over TLS.
     return { conn: tlsConn, greeting: greeting.bytes.subarray(0, greeting.lineBytes), encrypted: true, address };
   } catch (error) {
-    close();
+    closeQuietly(conn);
     throw error;
-  } finally {
-    context.signal.removeEventListener("abort", close);
   }
 }
 
-function closeOnce(conn: Deno.Conn): () => void {
-  let open = true;
-  return () => {
-    if (!open) return;
-    open = false;
-    try {
-      conn.close();
-    } catch {
-      // An upgrade to TLS has taken the connection over.
-    }
-  };
+function closeQuietly(conn: Deno.Conn | undefined): void {
+  try {
+    conn?.close();
+  } catch {
+    // Already closed, or taken over by the TLS upgrade.
+  }
 }
 
 async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
   if (isIP(hostname) !== 0) return;
-  const found = lookup(hostname, { all: true });
-  // The system's resolver takes no signal; its late answer is of no interest.
-  found.catch(() => {});
+  // The system resolver cannot be aborted, so we only stop waiting for it.
   const ended = Promise.withResolvers<never>();
-  const onAbort = () => ended.reject(signal.reason);
-  signal.addEventListener("abort", onAbort, { once: true });
+  using _ = onAbort(signal, () => ended.reject(signal.reason));
   try {
-    signal.throwIfAborted();
-    await Promise.race([found, ended.promise]);
+    await Promise.race([ended.promise, lookup(hostname, { all: true })]);
   } catch (cause) {
     throw new BusConnectError("dns", `Cannot connect to NATS: cannot resolve ${hostname}`, { cause });
-  } finally {
-    signal.removeEventListener("abort", onAbort);
   }
 }
 
@@ -315,7 +275,7 @@ async function readGreeting(conn: Deno.TcpConn): Promise<Greeting> {
       throw new BusConnectError("nats", `Cannot connect to NATS: greeting is over ${NATS_INFO_MAX_BYTES} bytes`);
     }
     const count = await readOrFail(conn, buffer.subarray(length));
-    if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server closed without greeting");
+    if (count === null) throw new BusConnectError("nats", "Cannot connect to NATS: the server hung up before greeting");
     length += count;
   }
   const bytes = buffer.slice(0, length);
@@ -326,7 +286,7 @@ async function readGreeting(conn: Deno.TcpConn): Promise<Greeting> {
     const offersTls = info.tls_required === true || info.tls_available === true;
     return { bytes, lineBytes: bytes.indexOf(0x0a) + 1, offersTls };
   } catch (cause) {
-    throw new BusConnectError("nats", "Cannot connect to NATS: the other side is no NATS server", { cause });
+    throw new BusConnectError("nats", "Cannot connect to NATS: the peer is not a NATS server", { cause });
   }
 }
 
@@ -338,8 +298,8 @@ async function readOrFail(conn: Deno.TcpConn, buffer: Uint8Array): Promise<numbe
   }
 }
 
-/** The second at which a certificate's dates were looked at: a problem that lasts must read the same, to be logged once. */
-const LOOKED_AT_REGEXP = /: verification time \d+ .*/;
+/** Stripped from errors: a persistent problem is logged only once if its text stays the same. */
+const VERIFICATION_TIME_REGEXP = /: verification time \d+ .*/;
 
 async function openTls(
   conn: Deno.TcpConn,
@@ -348,22 +308,17 @@ async function openTls(
   signal: AbortSignal,
 ): Promise<Deno.TlsConn> {
   const hostname = target.tlsName !== "" ? target.tlsName : target.hostname;
-  let close = () => {};
+  let tlsConn: Deno.TlsConn | undefined;
   try {
-    const tlsConn = await Deno.startTls(conn, { hostname, caCerts });
-    close = closeOnce(tlsConn);
-    signal.addEventListener("abort", close, { once: true });
+    tlsConn = await Deno.startTls(conn, { hostname, caCerts });
+    using _ = onAbort(signal, () => closeQuietly(tlsConn));
     signal.throwIfAborted();
     await tlsConn.handshake();
     return tlsConn;
   } catch (cause) {
-    close();
-    const message = `Cannot connect to NATS at ${hostname}: TLS failed: ${
-      errorText(cause).replace(LOOKED_AT_REGEXP, "")
-    }`;
-    throw new BusConnectError("tls", message, { cause });
-  } finally {
-    signal.removeEventListener("abort", close);
+    closeQuietly(tlsConn);
+    const why = errorText(cause).replace(VERIFICATION_TIME_REGEXP, "");
+    throw new BusConnectError("tls", `Cannot connect to NATS at ${hostname}: TLS failed: ${why}`, { cause });
   }
 }
 

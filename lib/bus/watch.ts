@@ -1,27 +1,24 @@
 /**
- * Follows the newest values under a filter, over reconnects, server restarts and buckets that were made anew.
+ * Follows the newest values under a filter across reconnects, server restarts and recreated buckets.
  *
  * @module
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { WATCH_HEARTBEATS_MISSED_MAX } from "../../contracts/limits.ts";
-import { backoffMs, systemClock } from "../deadline.ts";
+import { Backoff, onAbort } from "../async.ts";
+import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 import type { WatchEvent } from "./port.ts";
-import { openPushReader, type PushReader } from "./push_reader.ts";
+import { PushReader } from "./push_reader.ts";
 
 type Item = WatchEvent | { readonly kind: "flow-control"; readonly answer: () => void } | { readonly kind: "loss" };
 
 /**
- * Watches. After any loss it begins again with the newest values: a bucket holds one per key, so that a full replay is
- * both the simplest and the only right answer to a bucket that was deleted and made anew with lower revisions.
+ * Implements `KvBucket.watch`. After any loss it replays every newest value: resuming by revision would be wrong for a
+ * recreated bucket, whose revisions start over.
  *
- * @param core The connection
- * @param bucket The bucket
- * @param filter Key filter
- * @param signal Ends it
- * @param onLoss Told of each loss, after everything that came before it was yielded
+ * @param onLoss Called for each loss, once everything before it has been yielded
  */
 export async function* watchKeys(
   core: BusCore,
@@ -34,7 +31,7 @@ export async function* watchKeys(
   // The server's flow control bounds it.
   const queue = new AbortableQueue<Item>(ended);
   for (let isFirst = true;; isFirst = false) {
-    const reader = await openPatiently(core, bucket, filter, queue, ended);
+    const reader = await openWithRetry(core, bucket, filter, queue, ended);
     if (reader === null) return;
     try {
       if (!isFirst) yield { kind: "restarted" };
@@ -51,23 +48,22 @@ export async function* watchKeys(
   }
 }
 
-/** Opens a reader as soon as that is possible; null when the watch has ended. */
-async function openPatiently(
+/** @returns null if the watch ends first */
+async function openWithRetry(
   core: BusCore,
   bucket: BucketName,
   filter: string,
   queue: AbortableQueue<Item>,
   ended: AbortSignal,
 ): Promise<PushReader | null> {
-  const { watchHeartbeatMs, reconnectMinMs: minMs, reconnectMaxMs: maxMs } = core.options.bounds;
-  const { random } = core.options;
-  for (let failures = 0; !ended.aborted; failures++) {
+  const backoff = new Backoff(systemClock, core.options.backoff);
+  while (!ended.aborted) {
     try {
       await untilConnected(core, ended);
-      return await openPushReader(core, {
+      return await PushReader.open(core, {
         bucket,
         filter,
-        heartbeatMs: watchHeartbeatMs,
+        heartbeatMs: core.options.bounds.watchHeartbeatMs,
         silentIntervalsMax: WATCH_HEARTBEATS_MISSED_MAX,
       }, {
         onEntry: (entry) => queue.push({ kind: "entry", entry }),
@@ -79,7 +75,7 @@ async function openPatiently(
       queue.clear();
       if (ended.aborted) break;
       core.emit({ kind: "error", message: errorText(error) });
-      await systemClock.sleep(backoffMs(failures, { minMs, maxMs, random }), ended).catch(() => {});
+      await backoff.pause(ended);
     }
   }
   return null;
@@ -91,24 +87,18 @@ async function untilConnected(core: BusCore, ended: AbortSignal): Promise<void> 
   const unlisten = core.onStatus((status) => {
     if (status.kind === "connected") waiting.resolve();
   });
-  const onAbort = () => waiting.resolve();
-  ended.addEventListener("abort", onAbort, { once: true });
-  try {
-    await waiting.promise;
-  } finally {
-    unlisten();
-    ended.removeEventListener("abort", onAbort);
-  }
+  using _ = onAbort(ended, () => waiting.resolve());
+  await waiting.promise;
+  unlisten();
 }
 
-/** Items in order. Whoever pushes bounds it. */
+/** An unbounded queue with a single consumer. */
 export class AbortableQueue<T> {
   #items: T[] = [];
   #next = 0;
   #wake: (() => void) | undefined;
   readonly #ended: AbortSignal;
 
-  /** @param ended From when it aborts, nothing is given out any more */
   constructor(ended: AbortSignal) {
     this.#ended = ended;
   }
@@ -123,7 +113,7 @@ export class AbortableQueue<T> {
     this.#next = 0;
   }
 
-  /** The next item, when there is one; null when the queue has ended. One caller at a time. */
+  /** Waits for the next item. Returns null once the signal has aborted, even if items remain. */
   async take(): Promise<T | null> {
     while (!this.#ended.aborted) {
       const item = this.#items[this.#next];
@@ -139,14 +129,9 @@ export class AbortableQueue<T> {
 
   async #untilPushed(): Promise<void> {
     const pushed = Promise.withResolvers<void>();
-    const wake = () => pushed.resolve();
-    this.#wake = wake;
-    this.#ended.addEventListener("abort", wake, { once: true });
-    try {
-      await pushed.promise;
-    } finally {
-      this.#wake = undefined;
-      this.#ended.removeEventListener("abort", wake);
-    }
+    this.#wake = () => pushed.resolve();
+    using _ = onAbort(this.#ended, this.#wake);
+    await pushed.promise;
+    this.#wake = undefined;
   }
 }

@@ -48,6 +48,6 @@ Deno.test("planDevice() shows a login that others can read as a condition, while
   assertEquals(conditions({}), undefined);
   assertEquals(conditions({ loginInClear: false }), undefined);
   assertEquals(conditions({ loginInClear: true }), [
-    "LoginInClear True NoTls: the device's login travels to NATS without encryption, and whoever listens on the way can use it",
+    "LoginInClear True NoTls: the device's login is sent to NATS unencrypted, so anyone on the network path can steal it",
   ]);
 });

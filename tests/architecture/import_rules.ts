@@ -105,6 +105,23 @@ export const packagesInTheirPlace: ArchitectureRule = {
     }),
 };
 
+/** An upgrade of the NATS packages can break only one file, and the agent carries only their core. */
+export const natsPackagesContained: ArchitectureRule = {
+  name: "only nats_core.ts imports a private NATS entry point, and the agent reaches no package but nats-core",
+  check: (graph) => {
+    const files = new Map(graph.map((file) => [file.path, file]));
+    const inAgent = new Set(["agent/main.ts"]);
+    for (const path of inAgent) for (const { target } of files.get(path)?.imports ?? []) inAgent.add(target);
+    return forEachImport(graph, ({ path }, { specifier, target }) => {
+      if (/@nats-io\/.+\/internal$/.test(specifier) && path !== "lib/bus/nats_core.ts") {
+        return "a private entry point is imported outside lib/bus/nats_core.ts";
+      }
+      const isOtherPackage = target.startsWith("npm:") && !target.startsWith("npm:@nats-io/nats-core");
+      return isOtherPackage && inAgent.has(path) ? "the agent reaches a package" : null;
+    });
+  },
+};
+
 /** Versions stand in deno.json alone. */
 export const packagesByName: ArchitectureRule = {
   name: "packages are imported by their mapped names",
@@ -165,6 +182,7 @@ export const IMPORT_RULES: readonly ArchitectureRule[] = [
   fleetLayer,
   programsStandApart,
   packagesInTheirPlace,
+  natsPackagesContained,
   packagesByName,
   publicModuleWithoutPackages,
   productKnowsNoOuterFolder,

@@ -83,6 +83,18 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: imports.natsPackagesContained,
+    bad: [
+      file("lib/bus/a.ts", ["npm:@nats-io/nats-core/internal"]),
+      [file("agent/main.ts", ["lib/bus/a.ts"]), file("lib/bus/a.ts", ["npm:@nats-io/jetstream"])],
+    ],
+    good: [
+      file("agent/main.ts", ["lib/bus/nats_core.ts"]),
+      file("lib/bus/nats_core.ts", ["npm:@nats-io/nats-core/internal"]),
+      file("lib/bus/admin_bus.ts", ["npm:@nats-io/jetstream"]),
+    ],
+  },
+  {
     rule: imports.packagesByName,
     bad: [
       { ...file("a.ts"), imports: [{ specifier: "npm:yaml@2", target: "npm:yaml" }] },

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { streamName } from "../../contracts/subjects.ts";
 import { startNatsServer } from "../nats/nats_server.ts";
 import { openTestBus } from "../nats/test_bus.ts";
 import { waitUntil } from "../nats/wait_until.ts";
@@ -21,7 +20,7 @@ export async function openNatsBusWorld(): Promise<BusWorld> {
   return {
     bus,
     async deleteBucket(name) {
-      await behind.rawRequest(`$JS.API.STREAM.DELETE.${streamName(name)}`, null);
+      await behind.deleteBucket(name);
     },
     async beginOutage() {
       await server.kill9();

@@ -46,7 +46,7 @@ export class FaultyBus implements Bus {
   async #write<T>(work: () => Promise<T>): Promise<T> {
     if (++this.writes !== this.#nth) return await work();
     if (this.#fault === "applied") await work();
-    throw busError("E_BUS_UNKNOWN_OUTCOME", "Cannot write: no answer, it may have happened");
+    throw busError("E_BUS_UNKNOWN_OUTCOME", "Cannot write: no answer, so the outcome is unknown");
   }
 
   onStatus(listener: (status: BusStatus) => void): () => void {

@@ -129,7 +129,7 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
       if (kind === "read") throw busError("E_BUS_TIMEOUT", `Cannot ${what}: no answer`);
       this.loseNextAnswer = null;
       if (lost === "applied") work();
-      throw busError("E_BUS_UNKNOWN_OUTCOME", `Cannot ${what}: no answer, it may have happened`);
+      throw busError("E_BUS_UNKNOWN_OUTCOME", `Cannot ${what}: no answer, so the outcome is unknown`);
     }
     return work();
   }

@@ -3,6 +3,9 @@
  *
  * @module
  */
+import { type JetStreamManager, jetstreamManager } from "@nats-io/jetstream";
+import type { BucketName } from "../../contracts/buckets.ts";
+import { streamName } from "../../contracts/subjects.ts";
 import { AdminBus } from "../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { BusBounds, BusOptions } from "../../lib/bus/nats_settings.ts";
@@ -17,11 +20,20 @@ export const TEST_BOUNDS: Partial<BusBounds> = {
   watchHeartbeatMs: 200,
 };
 
-/** A bus with the connection under it. */
+/** A bus that can also inspect and delete streams and consumers. */
 export class TestBus extends AdminBus {
-  /** A request of the JetStream API that must succeed. */
-  async rawRequest(subject: string, body: unknown): Promise<Record<string, unknown>> {
-    return await this.core.apiCall(subject, body, `ask ${subject}`);
+  manager(): Promise<JetStreamManager> {
+    return jetstreamManager(this.core.connection, { checkAPI: false });
+  }
+
+  async deleteBucket(name: BucketName): Promise<void> {
+    const { streams } = await this.manager();
+    await streams.delete(streamName(name));
+  }
+
+  async consumerNames(bucket: BucketName): Promise<string[]> {
+    const { consumers } = await this.manager();
+    return await Array.fromAsync(consumers.list(streamName(bucket)), ({ name }) => name);
   }
 }
 

@@ -253,7 +253,7 @@ Deno.test("agent process: desired state emptied, made anew and written again: no
     await blocked("nothing is removed, since the device's generation is missing");
     await desire(2, 1, 2, 3);
     await waitUntil("unblocked", async () => (await fixture.beat())?.blocked === undefined, 30_000);
-    await fixture.operator.rawRequest("$JS.API.STREAM.DELETE.KV_desired-state", {});
+    await fixture.operator.deleteBucket(BUCKETS.desiredState);
     await fixture.ensureBuckets();
     await blocked("nothing is removed, since the device's generation is missing");
     await desire(3, 1, 4);
@@ -282,7 +282,7 @@ Deno.test("agent process: self-test passes beside a live agent, and publishes no
 Deno.test("agent process: self-test tells the surroundings' faults from its own", () =>
   ProcessFixture.use(async (fixture) => {
     await fixture.updater.stop();
-    await fixture.operator.rawRequest("$JS.API.STREAM.DELETE.KV_desired-state", {});
+    await fixture.operator.deleteBucket(BUCKETS.desiredState);
     const test = fixture.start("--self-test");
     assertEquals(await test.end(), 1);
     const failed = report(test.output).checks.filter(({ result }) => result === "failed");

@@ -65,7 +65,7 @@ Deno.test("a message that was slipped in before TLS is none of the server's", as
     signal: new AbortController().signal,
     caFile: tls.caFile,
     tlsRequired: false,
-    step: "dns" as const,
+    onStep: () => {},
   };
   const { conn, encrypted, greeting } = await dial({ hostname: "localhost", port, tlsName: "" }, context);
   assertEquals([encrypted, new TextDecoder().decode(greeting).split("\r\n").slice(1)], [true, [""]]);

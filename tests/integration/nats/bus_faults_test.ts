@@ -52,9 +52,10 @@ async function fill(bucket: KvBucket, count: number, sizeBytes: number): Promise
 
 /** Deletes every consumer of desired-state; one that went by itself meanwhile is none. */
 async function deleteConsumers(admin: TestBus): Promise<void> {
-  const { consumers } = await admin.rawRequest("$JS.API.CONSUMER.NAMES.KV_desired-state", {});
-  for (const name of consumers as string[] | null ?? []) {
-    await admin.core.apiRequest(`$JS.API.CONSUMER.DELETE.KV_desired-state.${name}`, null, "delete a consumer");
+  const { consumers } = await admin.manager();
+  for (const name of await admin.consumerNames(BUCKETS.desiredState)) {
+    // Its reader may have deleted it in the meantime.
+    await consumers.delete("KV_desired-state", name).catch(() => {});
   }
 }
 
@@ -282,7 +283,7 @@ Deno.test("a value that is larger than the server takes is refused, and nothing 
 faultTest("two operators that make the buckets at once agree", {}, async ({ server, bus }) => {
   const other = await openTestBus(server);
   for (const name of Object.values(BUCKETS) as BucketName[]) {
-    await bus.rawRequest(`$JS.API.STREAM.DELETE.KV_${name}`, null);
+    await bus.deleteBucket(name);
   }
   await Promise.all([bus, other].map((one) => one.ensureBuckets(BUCKET_SPECS, 1_000, 1)));
   const bucket = await other.bucket(BUCKETS.desiredState);

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { nkeys } from "@nats-io/nats-core/internal";
+import { nkeys } from "@nats-io/nats-core";
 import { SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";

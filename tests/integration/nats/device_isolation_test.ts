@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { headers } from "@nats-io/nats-core/internal";
+import { headers } from "@nats-io/nats-core";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { devicePermissions } from "../../../contracts/subjects.ts";
 import { FleetError } from "../../../contracts/errors.ts";
@@ -229,8 +229,8 @@ fleetTest("no header of a write erases more than the device's own key", async ({
 fleetTest("a consumer that a device knows the name of stays whose it is", async ({ operator, a, b }) => {
   const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
   assertEquals((await watch.take(3)).at(-1), "current");
-  const { consumers } = await operator.rawRequest("$JS.API.CONSUMER.NAMES.KV_desired-state", {});
-  const [name] = consumers as string[];
+  const consumers = await operator.consumerNames(BUCKETS.desiredState);
+  const [name] = consumers;
   for (const action of ["", "update", "create"]) {
     const config = { name, deliver_policy: "all", ack_policy: "none", filter_subject: "$KV.desired-state.b.>" };
     const body = {
@@ -291,8 +291,8 @@ fleetTest("the reply subject of a request reaches nothing of another device", as
   const before = ofOthers(await allEntries(operator));
   await sendWithForeignReplies(b, API);
   assertEquals(ofOthers(await allEntries(operator)), before);
-  const { consumers } = await operator.rawRequest("$JS.API.CONSUMER.NAMES.KV_desired-state", {});
-  assertEquals((consumers as string[] | null ?? []).filter((name) => name.includes("reflected")), []);
+  const consumers = await operator.consumerNames(BUCKETS.desiredState);
+  assertEquals(consumers.filter((name) => name.includes("reflected")), []);
 });
 
 Deno.test("within one account the same replies do harm, which is why devices have their own", async () => {
@@ -324,11 +324,14 @@ fleetTest("a delivery subject outside of the device's own reaches no bucket", as
   for (const [index, target] of REPLY_TARGETS.entries()) {
     const name = `b_deliver${index}`;
     const config = { name, deliver_policy: "all", ack_policy: "none", deliver_subject: target, mem_storage: true };
-    await b.core.apiRequest(
-      `${API}.CONSUMER.CREATE.KV_desired-state.${name}.$KV.desired-state.b.>`,
-      { stream_name: "KV_desired-state", config: { ...config, filter_subject: "$KV.desired-state.b.>" } },
-      "deliver elsewhere",
-    );
+    await b.core.request({
+      subject: `${API}.CONSUMER.CREATE.KV_desired-state.${name}.$KV.desired-state.b.>`,
+      data: JSON.stringify({
+        stream_name: "KV_desired-state",
+        config: { ...config, filter_subject: "$KV.desired-state.b.>" },
+      }),
+      what: "deliver elsewhere",
+    });
   }
   await (await operator.bucket(BUCKETS.desiredState)).put("b.x", bytes("entry of b"));
   await snapshotMap(await b.bucket(BUCKETS.desiredState), "b.>");
@@ -343,9 +346,9 @@ fleetTest("what a device reads leaves no consumer behind", async ({ operator, b 
   await watch.take(2);
   await watch.end();
   await waitUntil("the end of all consumers", async () => {
-    for (const bucket of ["desired-state", "agent-upgrade-intent"]) {
-      const { consumers } = await operator.rawRequest(`$JS.API.CONSUMER.NAMES.KV_${bucket}`, {});
-      if ((consumers as string[] | null ?? []).length > 0) return false;
+    for (const bucket of [BUCKETS.desiredState, BUCKETS.upgradeIntent]) {
+      const consumers = await operator.consumerNames(bucket);
+      if (consumers.length > 0) return false;
     }
     return true;
   }, 30_000);

@@ -1,9 +1,12 @@
+import type { StreamConfig } from "@nats-io/jetstream";
+import { Kvm } from "@nats-io/kv";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { bytes, text } from "../../conformance/bus_world.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
 import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
 
 async function withBus(body: (bus: TestBus) => Promise<void>): Promise<void> {
   const server = await startNatsServer();
@@ -16,15 +19,16 @@ async function withBus(body: (bus: TestBus) => Promise<void>): Promise<void> {
   }
 }
 
-async function configOf(bus: TestBus, bucket: string): Promise<Record<string, unknown>> {
-  const { config } = await bus.rawRequest(`$JS.API.STREAM.INFO.KV_${bucket}`, null);
-  return config as Record<string, unknown>;
+async function configOf(bus: TestBus, bucket: string): Promise<StreamConfig> {
+  const { streams } = await bus.manager();
+  return (await streams.info(`KV_${bucket}`)).config;
 }
 
-Deno.test("ensureBuckets() brings a bucket in line that another client made, and keeps its values", async () => {
+Deno.test("ensureBuckets() updates a bucket that another client created, and keeps its values", async () => {
   await withBus(async (bus) => {
-    // As the tools make one: history, roll-ups, no bound.
-    await bus.rawRequest("$JS.API.STREAM.CREATE.KV_device-info", {
+    // Like the nats CLI: history, roll-ups, no bound.
+    const { streams } = await bus.manager();
+    await streams.add({
       name: "KV_device-info",
       subjects: ["$KV.device-info.>"],
       storage: "file",
@@ -52,7 +56,7 @@ Deno.test("ensureBuckets() brings a bucket in line that another client made, and
   });
 });
 
-Deno.test("ensureBuckets() changes nothing at all when one bucket cannot be made right", async () => {
+Deno.test("ensureBuckets() changes nothing at all when one bucket has a conflict", async () => {
   await withBus(async (bus) => {
     await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
     const before = await configOf(bus, BUCKETS.desiredState);
@@ -63,13 +67,13 @@ Deno.test("ensureBuckets() changes nothing at all when one bucket cannot be made
     assertEquals([error.code, error.retry], ["E_BUS_BUCKET_CONFLICT", "permanent"]);
     assertEquals(
       error.message,
-      'Cannot use bucket fleet-resources: its storage is "file", want "memory", and it cannot change',
+      'Cannot use bucket fleet-resources: its storage is "file" and cannot be changed to "memory"',
     );
     assertEquals(await configOf(bus, BUCKETS.desiredState), before);
   });
 });
 
-Deno.test("ensureBuckets() says what the server has no room for, and that one server makes no copies", async () => {
+Deno.test("ensureBuckets() reports a server that is too small, and replicas without a cluster", async () => {
   await withBus(async (bus) => {
     const full = await assertRejects(() => bus.ensureBuckets(BUCKET_SPECS, 100_000_000, 1), FleetError);
     assertEquals(full.code, "E_BUS_FULL");
@@ -86,4 +90,41 @@ Deno.test("ensureBuckets() on a server without JetStream says so", async () => {
   assert(error.message.includes("no JetStream"), error.message);
   await bus.close();
   await server.stop();
+});
+
+Deno.test("ensureBuckets() in an account without JetStream reports the server's refusal", async () => {
+  const server = await startNatsServer({ config: "accounts: { A: { users: [{ user: a, password: b }] } }" });
+  const bus = await openTestBus(server, { auth: { kind: "password", user: "a", password: { value: "b" } } });
+  const error = await assertRejects(() => bus.ensureBuckets(BUCKET_SPECS, 10, 1), FleetError, "not enabled");
+  assertEquals(error.code, "E_BUS_REJECTED");
+  await bus.close();
+  await server.stop();
+});
+
+Deno.test("ensureBuckets() fails as soon as the connection is lost, not at its timeout", async () => {
+  const server = await startNatsServer();
+  const bus = await openTestBus(server);
+  await server.pause();
+  const failure = assertRejects(() => bus.ensureBuckets(BUCKET_SPECS, 10, 1), FleetError, "the connection was lost");
+  await waitUntil("the request is sent", () => bus.core.connection.stats().outMsgs > 0);
+  await server.kill9();
+  assertEquals((await failure).code, "E_BUS_UNREACHABLE");
+  await bus.close();
+  await server.stop();
+});
+
+Deno.test("@nats-io/kv and our bucket read each other's values and deletions", async () => {
+  await withBus(async (bus) => {
+    await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+    const ours = await bus.bucket(BUCKETS.deviceInfo);
+    const theirs = await new Kvm(bus.core.connection).open(BUCKETS.deviceInfo);
+    await theirs.update("a", "2", await ours.put("a", bytes("1")));
+    assertEquals(text(await ours.get("a")), "2");
+    await theirs.delete("a");
+    assertEquals(await ours.get("a"), null);
+    await ours.create("a", bytes("3"));
+    assertEquals((await theirs.get("a"))?.string(), "3");
+    await ours.delete("a");
+    assertEquals((await theirs.get("a"))?.operation, "DEL");
+  });
 });

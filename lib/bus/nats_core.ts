@@ -1,0 +1,77 @@
+/**
+ * The only importer of `@nats-io/nats-core/internal`, which any release of the package may change. `nats_core_test.ts`
+ * checks what we rely on. Other files see the package's public types only.
+ *
+ * @module
+ */
+import type { ConnectionOptions, NatsConnection } from "@nats-io/nats-core";
+import {
+  compare,
+  NatsConnectionImpl,
+  parseSemVer,
+  ProtocolHandler,
+  setTransportFactory,
+  type Transport,
+} from "@nats-io/nats-core/internal";
+
+export type { Transport };
+
+// These are public, but the public entry point is CommonJS: importing it too would add 4.7 kB to the agent.
+export {
+  createInbox,
+  errors,
+  headers,
+  jwtAuthenticator,
+  tokenAuthenticator,
+  usernamePasswordAuthenticator,
+} from "@nats-io/nats-core/internal";
+
+/** A connection over a custom transport. Unlike the result of the package's `connect()`, it exists while it dials. */
+export class NatsClient {
+  readonly #connection: NatsConnectionImpl;
+
+  /** @param factory Becomes the transport of every connection in the process: the package has no narrower setting */
+  constructor(options: ConnectionOptions, factory: () => Transport) {
+    setTransportFactory({ factory });
+    this.#connection = Reflect.construct(NatsConnectionImpl, [options]);
+    this.#connection.protocol = new ProtocolHandler(this.#connection.options, this.#connection);
+  }
+
+  get connection(): NatsConnection {
+    // The package is not compiled with `exactOptionalPropertyTypes`.
+    return this.#connection as NatsConnection;
+  }
+
+  get connected(): boolean {
+    return !this.#connection.isClosed() && this.#connection.protocol.connected;
+  }
+
+  get transport(): Transport {
+    return this.#connection.protocol.transport;
+  }
+
+  /** Connects and logs in. */
+  dial(): Promise<void> {
+    return this.#connection.protocol.dialLoop();
+  }
+
+  /** Fails a pending login. When a server hangs up without answering one, the package waits for its timeout. */
+  abortLogin(): void {
+    const { connectError, lastError } = this.#connection.protocol;
+    connectError?.(lastError ?? new Error("the server closed the connection"));
+  }
+
+  /** Sets the servers and the timeout for reconnecting. Servers that the cluster has announced stay in the pool. */
+  configureReconnect(configured: readonly string[], timeoutMs: number): void {
+    const { servers } = this.#connection.protocol;
+    const announced = servers.getServers().filter(({ gossiped }) => gossiped);
+    this.#connection.setServers([...configured]);
+    for (const server of announced) if (servers.find(server) === undefined) servers.addServer(server.listen, true);
+    this.#connection.options.timeout = timeoutMs;
+  }
+}
+
+/** Compares server versions. A pre-release counts as its release. */
+export function isOlderVersion(version: string, than: string): boolean {
+  return compare(parseSemVer(version), parseSemVer(than)) < 0;
+}
