@@ -65,7 +65,7 @@ function report({ name, logger }: Program, error: unknown): void {
   const defect = !isFleetError(error);
   if (logger !== undefined) {
     const stack = defect && error instanceof Error ? error.stack : undefined;
-    logger.error(defect ? "ended by a defect" : "ended by an error", { error, stack });
+    logger.error(defect ? "exiting after an internal error" : "exiting after an error", { error, stack });
     return;
   }
   const text = defect ? `internal error: ${errorText(error)} ${location(error)}`.trim() : errorText(error);
@@ -124,7 +124,7 @@ export function runProgram(program: Program): void {
   // A deadlock must not look like success.
   globalThis.addEventListener(
     "beforeunload",
-    () => endWith(program, new Error("it waits for nothing that could come")),
+    () => endWith(program, new Error("deadlock: waiting with no pending work")),
   );
   void work(program, stopSignal());
 }

@@ -49,7 +49,7 @@ export class Sha256Stream {
   update(chunk: Uint8Array): void {
     const sizeBytes = this.#sizeBytes + chunk.byteLength;
     if (sizeBytes > this.#maxBytes) {
-      throw new FleetError(`Cannot accept more than ${this.#maxBytes} bytes: at least ${sizeBytes} came`, {
+      throw new FleetError(`Cannot accept more than ${this.#maxBytes} bytes: received at least ${sizeBytes}`, {
         code: "E_BYTE_LIMIT",
         failureClass: "policy",
       });

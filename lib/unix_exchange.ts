@@ -67,13 +67,18 @@ async function converse(
   try {
     response = await readToEnd(untilReset(connection), maxBytes);
   } catch (error) {
-    throw socketError("E_SOCKET_CLOSED", `Cannot read the answer of ${path}: ${errorText(error)}`, "transient", error);
+    throw socketError(
+      "E_SOCKET_CLOSED",
+      `Cannot read the response from ${path}: ${errorText(error)}`,
+      "transient",
+      error,
+    );
   }
   if (response === null) {
-    throw socketError("E_SOCKET_TOO_LARGE", `The answer of ${path} has more than ${maxBytes} bytes`, "permanent");
+    throw socketError("E_SOCKET_TOO_LARGE", `The response from ${path} has more than ${maxBytes} bytes`, "permanent");
   }
   if (response.byteLength === 0) {
-    throw socketError("E_SOCKET_CLOSED", `${path} closed the connection without an answer`, "transient", failure);
+    throw socketError("E_SOCKET_CLOSED", `${path} closed the connection without responding`, "transient", failure);
   }
   return response;
 }
@@ -95,7 +100,7 @@ export async function exchange(path: string, document: unknown, options: Exchang
     const message = `The request to ${path} has ${request.byteLength} bytes, at most ${maxBytes}`;
     throw socketError("E_SOCKET_TOO_LARGE", message, "permanent");
   }
-  const response = await withDeadline(timeoutMs, `get an answer of ${path}`, async (ending) => {
+  const response = await withDeadline(timeoutMs, `get a response from ${path}`, async (ending) => {
     using connection = await connect(path);
     ending.throwIfAborted();
     // Only closing interrupts a pending read or write.
@@ -105,7 +110,7 @@ export async function exchange(path: string, document: unknown, options: Exchang
   try {
     return parseJson(response, { maxBytes });
   } catch (error) {
-    const message = `The answer of ${path} is not a whole JSON document: ${errorText(error)}`;
+    const message = `The response from ${path} is not a complete JSON document: ${errorText(error)}`;
     throw socketError("E_SOCKET_CLOSED", message, "transient", error);
   }
 }

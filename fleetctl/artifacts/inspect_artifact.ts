@@ -88,7 +88,7 @@ function problemOf(error: unknown): string {
 function kindProblem(head: Uint8Array, arch: Architecture): { form?: BinaryForm; problem?: string } {
   const kind = artifactKind(head);
   if (kind === null) {
-    return { problem: "it is neither a program for x86_64 or aarch64 nor a script that begins with #!" };
+    return { problem: "it is neither an x86_64 or aarch64 executable nor a script starting with #!" };
   }
   if (kind.form === "compiled" && kind.arch !== arch) {
     return { form: kind.form, problem: `it is a program for ${kind.arch}` };

@@ -77,7 +77,7 @@ export async function pushArtifact(
   const unchanged = before !== null && `sha256:${sha256Hex(before)}` === plan.top.digest;
   if (before !== null && !unchanged && !force) {
     throw new FleetError(
-      `Cannot push to ${subject.shownUrl}: it names another artifact, sha256:${sha256Hex(before)}`,
+      `Cannot push to ${subject.shownUrl}: the tag points to another artifact, sha256:${sha256Hex(before)}`,
       { code: "E_TAG_TAKEN", failureClass: "policy" },
     );
   }
@@ -95,8 +95,7 @@ export async function pushArtifact(
   await withRetries(run, () => uploader.manifest(plan.top, tag));
   const stored = await withRetries(run, () => session.document(tag));
   if (stored.digest !== plan.top.digest) {
-    const problem =
-      `it now names ${stored.digest}, ${plan.top.digest} was written: somebody else pushes to the same tag`;
+    const problem = `the tag points to ${stored.digest}, not ${plan.top.digest}: someone else is pushing to it`;
     throw fetchError(run, "E_FETCH_MANIFEST", problem, "policy");
   }
   return { digest: stored.digest, sent, unchanged };
@@ -127,7 +126,7 @@ class Uploader {
   async file(path: string, digest: string, sizeBytes: number, onUploaded: OnUploaded): Promise<void> {
     const bytes = await Deno.readFile(path);
     if (bytes.length !== sizeBytes) {
-      throw new FleetError(`Cannot push ${path}: it changed meanwhile`, { code: "E_USAGE" });
+      throw new FleetError(`Cannot push ${path}: it changed during the push`, { code: "E_USAGE" });
     }
     let inPieces = false;
     for (let failures = 0;;) {
@@ -146,7 +145,7 @@ class Uploader {
   /** Uploads a small blob unless the registry has it. */
   async blob({ digest, bytes }: PushDocument): Promise<void> {
     if (!await this.has(digest) && !await this.#whole(digest, bytes)) {
-      throw this.#refused("it has no room for any bytes");
+      throw this.#refused("it rejects even a tiny blob as too large");
     }
   }
 
@@ -192,7 +191,7 @@ class Uploader {
     const url = this.#session.url("blobs/uploads/");
     const answer = await this.#expect([202, 404], { method: "POST", url, body: new Uint8Array(0) });
     if (answer.status === 404) {
-      throw this.#refused(`it has no such repository and makes none by itself${codeOf(answer)}: make it there first`);
+      throw this.#refused(`the repository does not exist${codeOf(answer)}: create it first`);
     }
     const wanted = Number(answer.headers.get("oci-chunk-min-length") ?? 0);
     return { location: this.#location(url, answer), pieceBytes: Math.max(PUSH_PIECE_BYTES, wanted) };
@@ -207,7 +206,9 @@ class Uploader {
   async #pieces(digest: string, bytes: Uint8Array<ArrayBuffer>, onUploaded: OnUploaded): Promise<void> {
     let { location, pieceBytes } = await this.#begin();
     if (pieceBytes > PUSH_PIECE_MAX_BYTES) {
-      throw this.#refused(`it takes no pieces below ${pieceBytes} bytes, the largest sent is ${PUSH_PIECE_MAX_BYTES}`);
+      throw this.#refused(
+        `it requires chunks of at least ${pieceBytes} bytes, the largest supported is ${PUSH_PIECE_MAX_BYTES}`,
+      );
     }
     for (let from = 0; from < bytes.length; from += pieceBytes) {
       const body = bytes.subarray(from, from + pieceBytes);
@@ -236,7 +237,7 @@ class Uploader {
   #location(from: string, { headers }: WholeResponse): string {
     const target = redirectTarget(from, 307, headers.get("location"));
     if (target.kind === "follow") return target.url;
-    throw this.#refused(`its upload leads ${target.kind === "refused" ? target.problem : "to nowhere"}`);
+    throw this.#refused(`its upload leads ${target.kind === "refused" ? target.problem : "to an invalid location"}`);
   }
 
   /** Sends a request, following redirects of uploads. */
@@ -267,7 +268,7 @@ class Uploader {
   }
 
   #refused(problem: string): FleetError {
-    return fetchError(this.#run, "E_FETCH_STATUS", `the registry does not take it: ${problem}`, "policy");
+    return fetchError(this.#run, "E_FETCH_STATUS", `the registry rejected the push: ${problem}`, "policy");
   }
 }
 

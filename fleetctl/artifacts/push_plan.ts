@@ -71,10 +71,10 @@ function descriptorOf({ mediaType, digest, bytes }: PushDocument): OciDescriptor
 function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] {
   const { path, kind, sizeBytes } = file;
   if (sizeBytes > ARTIFACT_MAX_BYTES) {
-    throw usage(`Cannot push ${path}: it has ${sizeBytes} bytes, no device takes more than ${ARTIFACT_MAX_BYTES}`);
+    throw usage(`Cannot push ${path}: it has ${sizeBytes} bytes, devices accept at most ${ARTIFACT_MAX_BYTES}`);
   }
   if (kind === null) {
-    throw usage(`Cannot push ${path}: it is neither a program for x86_64 or aarch64 nor a script that begins with #!`);
+    throw usage(`Cannot push ${path}: it is neither an x86_64 or aarch64 executable nor a script starting with #!`);
   }
   if (kind.form === "script") {
     return (arches.length === 0 ? ARCHITECTURES : arches).map((arch) => ({ arch, form: kind.form, file }));
@@ -128,7 +128,7 @@ export async function readPushFile(path: string): Promise<PushFile> {
     using file = await Deno.open(path, { read: true });
     const length = await file.read(head) ?? 0;
     const digest = await digestFile(osFileSystem, path, { maxBytes: ARTIFACT_MAX_BYTES });
-    if (digest === null) throw new Deno.errors.NotFound("it is not there");
+    if (digest === null) throw new Deno.errors.NotFound("it does not exist");
     return { path, ...digest, kind: artifactKind(head.subarray(0, length)) };
   } catch (error) {
     throw new FleetError(`Cannot push ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });

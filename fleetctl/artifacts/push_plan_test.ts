@@ -48,7 +48,7 @@ Deno.test("pushPlan() refuses what no device could take", () => {
   );
   assertEquals(
     problemOf([file("x", null)]),
-    "Cannot push x: it is neither a program for x86_64 or aarch64 nor a script that begins with #!",
+    "Cannot push x: it is neither an x86_64 or aarch64 executable nor a script starting with #!",
   );
 });
 
@@ -56,6 +56,6 @@ for (const extra of [-1, 0, 1]) {
   Deno.test(`pushPlan() with a file of ${ARTIFACT_MAX_BYTES + extra} bytes`, () => {
     const push = () => pushPlan([file("a", AMD.kind, ARTIFACT_MAX_BYTES + extra)], "1.4.0", []);
     if (extra <= 0) assertEquals(push().agents.length, 1);
-    else assertThrows(push, FleetError, "no device takes more than");
+    else assertThrows(push, FleetError, "devices accept at most");
   });
 }

@@ -57,8 +57,8 @@ async function resolveLogin(
       ? environment("FLEETCTL_REGISTRY_PASSWORD")
       : await readSecretFile(passwordFile, writtenSecret);
     if (password !== undefined && password !== "") return { user, password };
-    throw usage("the registry's user has no password: use --registry-password-file or FLEETCTL_REGISTRY_PASSWORD");
+    throw usage("the registry user has no password: use --registry-password-file or FLEETCTL_REGISTRY_PASSWORD");
   }
-  if (passwordFile !== undefined) throw usage("the registry's password has no user: use --registry-user");
+  if (passwordFile !== undefined) throw usage("the registry password has no user: use --registry-user");
   return authFile === undefined ? undefined : loginOf(await readSecretFile(authFile, writtenText), host, authFile);
 }

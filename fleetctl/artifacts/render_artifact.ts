@@ -26,7 +26,7 @@ export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArti
 export function inspectionProblem({ kind, agents }: Inspection): string | undefined {
   if (agents.length === 0) return `the ${kind} has no agent for any architecture`;
   const refused = agents.filter(({ problem }) => problem !== undefined).map(({ arch }) => arch);
-  return refused.length === 0 ? undefined : `a device of ${refused.join(" or ")} would refuse it`;
+  return refused.length === 0 ? undefined : `${refused.join(" and ")} devices would refuse it`;
 }
 
 const COLUMNS: readonly Column<InspectedAgent>[] = [
@@ -37,7 +37,7 @@ const COLUMNS: readonly Column<InspectedAgent>[] = [
   {
     title: "DEVICE",
     cell: ({ problem }) =>
-      problem === undefined ? { text: "takes it", tone: "good" } : { text: "refuses it", tone: "bad" },
+      problem === undefined ? { text: "accepts it", tone: "good" } : { text: "refuses it", tone: "bad" },
   },
   { title: "SHA256", cell: ({ sha256 = "-" }) => sha256 },
 ];
@@ -79,11 +79,11 @@ export function renderPushed({ reference, version, plan, result, artifacts }: Pu
     { title: "ARCH", cell: ({ arch }) => arch },
     { title: "FORM", cell: ({ form }) => form },
     { title: "SIZE", align: "right", cell: ({ file }) => byteSize(file.sizeBytes) },
-    { title: "BYTES", cell: ({ file }) => result.sent.has(file.sha256) ? "sent" : "were there" },
+    { title: "UPLOAD", cell: ({ file }) => result.sent.has(file.sha256) ? "sent" : "skipped" },
     { title: "FILE", cell: ({ file }) => file.path, cuttable: true },
   ];
   const fields: Field[] = [
-    ["Pushed", result.unchanged ? `${reference} (it was there)` : reference],
+    ["Pushed", result.unchanged ? `${reference} (unchanged)` : reference],
     ["Digest", result.digest],
     ["Media type", plan.top.mediaType],
     ["Version", version],

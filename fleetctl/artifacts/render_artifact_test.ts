@@ -38,7 +38,7 @@ Deno.test("a push is shown with what a release says of it", async () => {
     { reference: TAGGED, version: "1.5.0", plan, result: { ...result, unchanged: true }, artifacts },
     LAYOUT,
   );
-  assertEquals(again.split("\n")[0], `Pushed:        ${TAGGED} (it was there)`);
+  assertEquals(again.split("\n")[0], `Pushed:        ${TAGGED} (unchanged)`);
 });
 
 const INSPECTION: Inspection = {
@@ -61,7 +61,7 @@ const INSPECTION: Inspection = {
       url: `oci://registry.example/fleet/agent@sha256:${"3c".repeat(32)}`,
       sha256: "a1".repeat(32),
       sizeBytes: 152,
-      problem: "it is neither a program for x86_64 or aarch64 nor a script that begins with #!",
+      problem: "it is neither an x86_64 or aarch64 executable nor a script starting with #!",
     },
   ],
 };
@@ -69,7 +69,7 @@ const INSPECTION: Inspection = {
 Deno.test("an inspection is shown with why a device refuses it, and what a release says of the rest", async () => {
   const text = renderInspection(TAGGED, INSPECTION, LAYOUT);
   await assertGolden("fleetctl/artifact_inspect.txt", text);
-  assertEquals(inspectionProblem(INSPECTION), "a device of aarch64 would refuse it");
+  assertEquals(inspectionProblem(INSPECTION), "aarch64 devices would refuse it");
   assertEquals(inspectionProblem({ ...INSPECTION, agents: [] }), "the index has no agent for any architecture");
   assertEquals(releaseArtifacts(INSPECTION.agents).map(({ arch }) => arch), ["x86_64"]);
 });

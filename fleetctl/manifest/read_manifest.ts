@@ -12,6 +12,7 @@ import {
   RESOURCE_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { hiddenCause } from "../../lib/config/written_text.ts";
 import { type DecodedManifest, decodeManifest } from "./decode_manifest.ts";
 import type { ManifestInput, ManifestProblem } from "./manifest_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
@@ -72,7 +73,7 @@ export function repeatedInputs(inputs: readonly PlacedInput[]): PlacedProblem[] 
       first.set(subject, place);
       return [];
     }
-    const message = `${subject}: stands already in ${earlier.file}, line ${earlier.line}`;
+    const message = `${subject}: is already defined in ${earlier.file}, line ${earlier.line}`;
     return [{ ...place, subject, path: "metadata.name", message }];
   });
 }
@@ -93,16 +94,17 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
     for (const wrong of decoded.problems) {
       // Locating a problem walks the document, so only those that will be shown are located.
       if (problems.length + found.length >= FLEETCTL_PROBLEMS_MAX) found.push({ ...wrong, ...place });
-      else found.push({ ...withQuotesHint(wrong, item, base, document), ...place, line: document.lineOf(wrong.path) });
+      else found.push({ ...withHint(wrong, item, base, document), ...place, line: document.lineOf(wrong.path) });
     }
   }
   const invisible = found.length === 0 ? undefined : document.invisible();
   if (invisible !== undefined) {
-    const message = `has a ${invisible.name}, which is no blank for YAML`;
-    const hint = "it came along with copied text: type the line anew";
+    const message = `has a ${invisible.name}, which YAML does not treat as whitespace`;
+    const hint = "it probably came from pasted text: retype the line";
     problems.push({ file, document: number, line: invisible.line, path: "", message, hint });
   }
-  problems.push(...found);
+  // Spreading this many arguments could overflow the stack.
+  for (const one of found) problems.push(one);
 }
 
 /** Decodes a document, correcting invalid values whose meaning is unambiguous. */
@@ -140,21 +142,29 @@ function subjectOf(value: unknown): string | undefined {
   return typeof kind === "string" && typeof name === "string" ? `${kind}/${name}`.slice(0, 128) : undefined;
 }
 
+function withHint(problem: ManifestProblem, item: unknown, base: string, document: YamlDocument): ManifestProblem {
+  if (problem.hint !== undefined) return problem;
+  const member = memberAt(item, base, problem.path);
+  const value = member?.holder[member.key];
+  const hint = typeof value === "string" ? hiddenCause(meaningOf(value)) : quotesHint(problem, item, base, document);
+  return defined({ ...problem, hint });
+}
+
 /** YAML reads `1.10` as the number 1.1. Suggests quotes, but only if they would make the value valid. */
-function withQuotesHint(
+function quotesHint(
   problem: ManifestProblem,
   item: unknown,
   base: string,
   document: YamlDocument,
-): ManifestProblem {
-  if (problem.hint !== undefined || !/, not (?:a number|a boolean|null)$/.test(problem.message)) return problem;
+): string | undefined {
+  if (!/, not (?:a number|a boolean|null)$/.test(problem.message)) return undefined;
   const source = document.plainSourceOf(problem.path);
-  if (source === undefined || source === "") return problem;
+  if (source === undefined || source === "") return undefined;
   const quoted = structuredClone(item);
   replaceAt(quoted, base, problem.path, source);
   const decoded = decodeManifest(quoted, base);
-  if (!decoded.ok && decoded.problems.some(({ path }) => path === problem.path)) return problem;
-  return { ...problem, hint: `YAML reads ${source} as a value of that type; put it in quotes: "${source}"` };
+  if (!decoded.ok && decoded.problems.some(({ path }) => path === problem.path)) return undefined;
+  return `YAML reads ${source} as a value of that type; put it in quotes: "${source}"`;
 }
 
 /**
@@ -185,7 +195,8 @@ function numberOf(text: string): string | number {
 }
 
 function meaningOf(text: string): string {
-  const trimmed = text.replace(/^[ \t\r\n]+|[ \t\r\n]+$/g, "");
+  // The lookbehind keeps this linear on long runs of inner whitespace.
+  const trimmed = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "");
   return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;
 }
 

@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import { Buffer } from "node:buffer";
 import {
   FLEETCTL_PROBLEMS_MAX,
   MANIFEST_DOCUMENTS_MAX,
@@ -108,7 +109,7 @@ Deno.test("readManifest() refuses bad values with their path", () => {
   }
 });
 
-Deno.test("readManifest() tells everything that is wrong at once", () => {
+Deno.test("readManifest() reports everything that is wrong at once", () => {
   const text = RELEASE.replace("1.5.0\n", "x\n").replace("form: script", "form: exe").replace(
     "kind:",
     "kinds: 1\nkind:",
@@ -116,7 +117,7 @@ Deno.test("readManifest() tells everything that is wrong at once", () => {
   assertEquals(read(text).problems.map(({ path }) => path), ["kinds", "spec.version", "spec.artifacts[0].form"]);
 });
 
-Deno.test("readManifest() tells who forgot quotes to put them", () => {
+Deno.test("readManifest() suggests quotes only where they help", () => {
   const [problem] = problemsOf(DEVICE.replace("site: lab", "site: 1.50"));
   assertEquals(
     problem?.message,
@@ -129,7 +130,7 @@ Deno.test("readManifest() tells who forgot quotes to put them", () => {
   }
 });
 
-Deno.test("readManifest() takes what is refused as it stands where its meaning is clear", () => {
+Deno.test("readManifest() corrects invalid values whose meaning is clear", () => {
   const clear: [string, string][] = [
     ["name: agent-1-5", 'name: "agent-1-5 "'],
     [SHA, `sha256:${SHA}`],
@@ -167,7 +168,7 @@ Deno.test("readManifest() names the invisible character that came along with cop
     const [problem] = problemsOf(DEVICE.replace(from, to));
     return [problem?.line, problem?.message];
   };
-  const message = "has a no-break space (U+00A0), which is no blank for YAML";
+  const message = "has a no-break space (U+00A0), which YAML does not treat as whitespace";
   assertEquals(first("  name: device-1", "\u00a0 name: device-1"), [4, message]);
   assertEquals(first("name: device-1", "name:\u00a0device-1"), [4, message]);
   assertEquals(first("name: device-1", "name: device-1\u00a0"), [4, message]);
@@ -249,7 +250,7 @@ Deno.test("readManifest() has bounds for the file and for each document", () => 
 Deno.test("repeatedInputs() names the second document for a resource", () => {
   const { inputs } = read(`${DEVICE}---\n${RELEASE}---\n${DEVICE}`);
   assertEquals(repeatedInputs(inputs).map(({ document, message }) => [document, message]), [
-    [3, "Device/device-1: stands already in fleet.yaml, line 1"],
+    [3, "Device/device-1: is already defined in fleet.yaml, line 1"],
   ]);
 });
 
@@ -293,4 +294,40 @@ ${more}`;
     "spec.podmanV0.containers[0].ports[0].hostIp: 999.1.2.3 is not an IP address",
   ]);
   assertEquals(problemsOf(deployment(port("FE80::1"))), []);
+});
+
+Deno.test("readManifest() reads UTF-16, which PowerShell writes", () => {
+  const bytes = Buffer.from(`\ufeff${DEVICE}`, "utf16le");
+  assertEquals(readManifest("fleet.yaml", bytes), read(DEVICE));
+  assertEquals(readManifest("fleet.yaml", bytes.swap16()), read(DEVICE));
+});
+
+Deno.test("readManifest() names code fences and comments from other formats", () => {
+  const fence = "```";
+  const cases = [
+    [`${fence}yaml\n${DEVICE}${fence}\n`, 1, "remove the Markdown code fence (```)"],
+    [`${DEVICE}${fence}\n`, 8, "remove the Markdown code fence (```)"],
+    ['// ours\n{\n"kind": "Device"\n}', 1, "comments must start with #"],
+    [`/* ours */\n${DEVICE}`, 1, "comments must start with #"],
+  ] as const;
+  for (const [text, line, cause] of cases) {
+    assertEquals(problemsOf(text).map((one) => [one.line, one.message]), [[line, `cannot be read as YAML: ${cause}`]]);
+  }
+});
+
+Deno.test("readManifest() names an invisible character inside a rejected value", () => {
+  for (const name of ["dev\u200bice-1", '"device-1\u200b"']) {
+    const hints = problemsOf(DEVICE.replace("device-1", name)).map(({ hint }) => hint);
+    assertEquals(hints, ["the value contains a zero-width space (U+200B)"]);
+  }
+});
+
+Deno.test("readManifest() reports more problems than a call can have arguments", () => {
+  const item = JSON.stringify({
+    apiVersion: "fleet.nationtech.io/v1alpha1",
+    kind: "Device",
+    metadata: { name: "a" },
+    spec: { groups: Array(5_000).fill(1) },
+  });
+  assertEquals(read(`kind: List\nitems:\n- &a ${item}\n${"- *a\n".repeat(29)}`).problems.length, 150_000);
 });

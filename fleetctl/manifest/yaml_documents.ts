@@ -10,6 +10,7 @@ import { type Document, isAlias, isMap, isNode, isScalar, isSeq, LineCounter, pa
 import { decodeError } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { CODE_FENCE_PROBLEM, INVISIBLE, invisibleName, textEncoding } from "../../lib/config/written_text.ts";
 
 export interface YamlDocument {
   /** Position in the file, from 1, counting empty documents. */
@@ -42,7 +43,7 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
   if (bytes.byteLength > bounds.maxBytes) throw decodeError("file", `has more than ${bounds.maxBytes} bytes`);
   let source: string;
   try {
-    source = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
+    source = new TextDecoder(textEncoding(bytes), { fatal: true }).decode(bytes);
   } catch {
     throw decodeError("file", "is not UTF-8");
   }
@@ -75,7 +76,7 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
     if (document.errors.length === 0 && isEmpty(document)) return [];
     const [start = 0, , end = source.length] = document.range ?? [];
     const invisible = () => invisibleCharacter(texts ??= source.split("\n"), lineOf(start), lineOf(end));
-    return [{ ...readDocument(document, index + 1, lineOf), invisible }];
+    return [{ ...readDocument(document, index + 1, source, lineOf), invisible }];
   });
 }
 
@@ -85,10 +86,15 @@ function isEmpty(document: Document): boolean {
 
 type LineOf = (offset: number) => number;
 
-function readDocument(document: Document, number: number, lineOfOffset: LineOf): Omit<YamlDocument, "invisible"> {
+function readDocument(
+  document: Document,
+  number: number,
+  source: string,
+  lineOfOffset: LineOf,
+): Omit<YamlDocument, "invisible"> {
   const contents = document.contents;
   const line = lineOfOffset(offsetOf(contents) ?? document.range?.[0] ?? 0);
-  const problem = problemOf(document, lineOfOffset);
+  const problem = problemOf(document, source, lineOfOffset);
   const partial = {
     number,
     line,
@@ -111,14 +117,22 @@ function readDocument(document: Document, number: number, lineOfOffset: LineOf):
   }
 }
 
-function problemOf(document: Document, lineOfOffset: LineOf): YamlDocument["problem"] {
+function problemOf(document: Document, source: string, lineOfOffset: LineOf): YamlDocument["problem"] {
   const found = document.errors[0] ?? document.warnings[0];
   if (found !== undefined) {
-    return { line: lineOfOffset(found.pos[0]), message: `cannot be read as YAML: ${found.message.split("\n")[0]}` };
+    const [offset] = found.pos;
+    const cause = foreignSyntax(source.slice(offset, offset + 3)) ?? found.message.split("\n")[0];
+    return { line: lineOfOffset(offset), message: `cannot be read as YAML: ${cause}` };
   }
   const duplicate = duplicateKey(document);
   if (duplicate === undefined) return undefined;
   return { line: lineOfOffset(duplicate.offset), message: `${duplicate.key.slice(0, 64)}: is written twice` };
+}
+
+/** Names syntax from other formats, for which the parser's own message is misleading. */
+function foreignSyntax(start: string): string | undefined {
+  if (start === "```") return CODE_FENCE_PROBLEM;
+  return /^\/[/*]/.test(start) ? "comments must start with #" : undefined;
 }
 
 function duplicateKey(document: Document): { key: string; offset: number } | undefined {
@@ -198,20 +212,6 @@ function listStep(items: readonly unknown[], path: string): Step | undefined {
   return value === undefined ? undefined : { offset: offsetOf(value), value, rest: path.slice(found[0].length) };
 }
 
-const INVISIBLE_NAMES: Readonly<Record<string, string>> = {
-  "\u00a0": "no-break space",
-  "\u00ad": "soft hyphen",
-  "\u200b": "zero-width space",
-  "\u200c": "zero-width non-joiner",
-  "\u200d": "zero-width joiner",
-  "\u200e": "left-to-right mark",
-  "\u200f": "right-to-left mark",
-  "\u202f": "narrow no-break space",
-  "\u2060": "word joiner",
-  "\u3000": "ideographic space",
-  "\ufeff": "byte-order mark",
-};
-const INVISIBLE = `[${Object.keys(INVISIBLE_NAMES).join("")}\u2000-\u200a]`;
 /** At either end of a line, after a colon, comma or hyphen, and before a colon. */
 const MISPLACED_REGEXP = new RegExp(
   `^[ \\t]*(${INVISIBLE})|[:,-][ \\t]*(${INVISIBLE})|(${INVISIBLE})[ \\t]*(?::|\\r?$)`,
@@ -234,9 +234,7 @@ function invisibleCharacter(
 ): InvisibleCharacter | undefined {
   for (let line = from; line <= Math.min(to, lines.length); line++) {
     const found = MISPLACED_REGEXP.exec(lines[line - 1] ?? "")?.slice(1).find((character) => character !== undefined);
-    if (found === undefined) continue;
-    const code = found.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0");
-    return { line, name: `${INVISIBLE_NAMES[found] ?? "blank of another width"} (U+${code})` };
+    if (found !== undefined) return { line, name: invisibleName(found) };
   }
   return undefined;
 }

@@ -75,7 +75,7 @@ Deno.test("lineOf() finds a member, or the nearest one above it", () => {
   assertEquals(lineOf("nothing"), 2);
 });
 
-Deno.test("plainSourceOf() tells how an unquoted scalar is written", () => {
+Deno.test("plainSourceOf() reports how an unquoted scalar is written", () => {
   const document = read('a: 1.10\nb: "1.10"\nc: [x]\nd: &v 0x1\ne: *v\n')[0];
   assertEquals(document?.plainSourceOf("a"), "1.10");
   assertEquals(document?.plainSourceOf("b"), undefined);

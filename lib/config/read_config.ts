@@ -10,7 +10,7 @@ import { errorText, type FailureClass, FleetError, isFleetError } from "../../co
 import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { readToEnd } from "../byte_io.ts";
 import { fileSystemError } from "../durable/file_system.ts";
-import { parseWrittenJson, type WrittenJson, writtenSecret, writtenText } from "./written_text.ts";
+import { hiddenCause, parseWrittenJson, type WrittenJson, writtenSecret, writtenText } from "./written_text.ts";
 
 export const MODE_WORLD_WRITABLE = 0o002;
 export const MODE_WORLD_ANY = 0o007;
@@ -52,6 +52,12 @@ function fileProblem(path: string, error: unknown): string {
   return error.message.startsWith(prefix) ? error.message.slice(prefix.length) : error.message;
 }
 
+function fieldProblem(config: unknown, { field = "", message }: FleetError): string {
+  const keys: string[] = field.match(/[^.[\]]+/g) ?? [];
+  const cause = hiddenCause(keys.reduce((node, key) => (node as Record<string, unknown> | null)?.[key], config));
+  return cause === undefined ? message : `${message}: ${cause}`;
+}
+
 /**
  * Reads a JSON file of at most {@link CONFIG_MAX_BYTES} that is not world-writable.
  *
@@ -70,7 +76,7 @@ export async function readConfig<T>(path: string, decoder: Decoder<T>, options: 
     throw new ConfigError(path, [fileProblem(path, error)], guardedFileFault(error));
   }
   const { value, repeated } = read;
-  const problems = knownProblems(decoder, value, "").map(({ message }) => message);
+  const problems = knownProblems(decoder, value, "").map((problem) => fieldProblem(value, problem));
   const ignored = [...repeated, ...unknownProblems(decoder, value).map(({ message }) => message)];
   const { onUnknown } = options;
   if (onUnknown === undefined) problems.push(...ignored);

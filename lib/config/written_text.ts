@@ -6,19 +6,18 @@
 import { FleetError } from "../../contracts/errors.ts";
 import { CONFIG_PROBLEMS_MAX, JSON_DEPTH_MAX } from "../../contracts/limits.ts";
 
-/** Byte-order marks: Windows editors and PowerShell write UTF-16. */
-const MARKS: readonly (readonly [encoding: string, first: number, second: number])[] = [
-  ["utf-16le", 0xff, 0xfe],
-  ["utf-16be", 0xfe, 0xff],
-];
+/** UTF-8, unless a byte-order mark says UTF-16, which Windows editors and PowerShell write. */
+export function textEncoding([first, second]: Uint8Array): string {
+  if (first === 0xff && second === 0xfe) return "utf-16le";
+  return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";
+}
 
 /** What invalid bytes decode to. */
 const REPLACEMENT_CHARACTER = "\ufffd";
 
 /** Decodes a file by its byte-order mark, or as UTF-8. Invalid bytes become U+FFFD. */
 export function writtenText(bytes: Uint8Array): string {
-  const [encoding = "utf-8"] = MARKS.find(([, first, second]) => bytes[0] === first && bytes[1] === second) ?? [];
-  return new TextDecoder(encoding).decode(bytes);
+  return new TextDecoder(textEncoding(bytes)).decode(bytes);
 }
 
 /**
@@ -28,11 +27,44 @@ export function writtenText(bytes: Uint8Array): string {
  */
 export function writtenSecret(bytes: Uint8Array): string {
   const text = writtenText(bytes);
-  if (text.includes(REPLACEMENT_CHARACTER)) throw new Error("it is not text in UTF-8");
+  if (text.includes(REPLACEMENT_CHARACTER)) throw new Error("it is not UTF-8 text");
   let length = text.length;
   while (text[length - 1] === "\n" || text[length - 1] === "\r") length--;
   return text.slice(0, length);
 }
+
+const INVISIBLE_NAMES: Readonly<Record<string, string>> = {
+  "\u00a0": "no-break space",
+  "\u00ad": "soft hyphen",
+  "\u200b": "zero-width space",
+  "\u200c": "zero-width non-joiner",
+  "\u200d": "zero-width joiner",
+  "\u200e": "left-to-right mark",
+  "\u200f": "right-to-left mark",
+  "\u202f": "narrow no-break space",
+  "\u2060": "word joiner",
+  "\u3000": "full-width space",
+  "\ufeff": "byte-order mark",
+};
+/** A regular-expression class of the characters that text pasted from web pages and chats brings along. */
+export const INVISIBLE = `[${Object.keys(INVISIBLE_NAMES).join("")}\u2000-\u200a]`;
+const INVISIBLE_REGEXP = new RegExp(INVISIBLE);
+
+/** For example `no-break space (U+00A0)`. */
+export function invisibleName(character: string): string {
+  const code = character.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0");
+  return `${INVISIBLE_NAMES[character] ?? "typographic space"} (U+${code})`;
+}
+
+/** Explains why a rejected value that looks right is not, without quoting it. */
+export function hiddenCause(value: unknown): string | undefined {
+  if (typeof value !== "string") return undefined;
+  const character = INVISIBLE_REGEXP.exec(value)?.[0];
+  if (character !== undefined) return `the value contains a ${invisibleName(character)}`;
+  return value === value.trim() ? undefined : "the value starts or ends with whitespace";
+}
+
+export const CODE_FENCE_PROBLEM = "remove the Markdown code fence (```)";
 
 export interface WrittenJson {
   readonly value: unknown;
@@ -58,10 +90,11 @@ const ESCAPE_REGEXP = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
 
 /** Common mistakes, recognised by their first characters. */
 const COMMON_MISTAKES: readonly (readonly [begins: RegExp, problem: string])[] = [
-  [/^(?:\/\/|\/\*|#)/, "comments are not possible in JSON"],
-  [/^['`\u2018-\u201f\u00ab\u00bb]/, 'names and texts stand between double quotes (")'],
-  [/^\ufffd/, "this is not text in UTF-8"],
-  [/^[\p{Z}\p{C}]/u, "an invisible character stands here"],
+  [/^(?:\/\/|\/\*|#)/, "JSON does not allow comments"],
+  [/^```/, CODE_FENCE_PROBLEM],
+  [/^['`\u2018-\u201f\u00ab\u00bb]/, 'keys and strings need straight double quotes (")'],
+  [/^\ufffd/, "invalid UTF-8"],
+  [/^[\p{Z}\p{C}]/u, "unexpected invisible character"],
 ];
 
 class JsonReader {
@@ -76,7 +109,7 @@ class JsonReader {
 
   document(): unknown {
     const value = this.#value();
-    if (this.#next() !== undefined) this.#refuse("more text follows the end of the document");
+    if (this.#next() !== undefined) this.#refuse("unexpected text after the document");
     return value;
   }
 
@@ -92,9 +125,9 @@ class JsonReader {
 
   /** Fails at an unexpected token, naming a common mistake if it is one. */
   #refuse(problem: string): never {
-    const rest = this.#text.slice(this.#at, this.#at + 2);
+    const rest = this.#text.slice(this.#at, this.#at + 3);
     const mistake = COMMON_MISTAKES.find(([begins]) => begins.test(rest))?.[1];
-    this.#fail(mistake ?? (rest === "" ? "the document ends too early" : problem));
+    this.#fail(mistake ?? (rest === "" ? "unexpected end of file" : problem));
   }
 
   /** Skips whitespace and peeks at the next character; undefined at the end. */
@@ -116,8 +149,10 @@ class JsonReader {
     }
     WORD_REGEXP.lastIndex = this.#at;
     const word = WORD_REGEXP.exec(this.#text)?.[0] ?? "";
-    if (word === "") this.#refuse("a value is missing here");
-    if (!SCALAR_REGEXP.test(word)) this.#refuse('want a text between double quotes ("), a number, true, false or null');
+    if (word === "") this.#refuse("expected a value");
+    if (!SCALAR_REGEXP.test(word)) {
+      this.#refuse('expected a string in double quotes ("), a number, true, false or null');
+    }
     this.#at += word.length;
     return JSON.parse(word);
   }
@@ -126,17 +161,17 @@ class JsonReader {
     const start = this.#at++;
     for (let next = this.#text[this.#at]; next !== '"'; next = this.#text[this.#at]) {
       if (next === undefined || next === "\n" || next === "\r") {
-        this.#fail("this quote is not closed in its line", start);
+        this.#fail("unterminated string", start);
       }
-      if (next === REPLACEMENT_CHARACTER) this.#fail("this is not text in UTF-8");
-      if (next < " ") this.#fail("a tab in a text is written \\t");
+      if (next === REPLACEMENT_CHARACTER) this.#fail("invalid UTF-8");
+      if (next < " ") this.#fail("a tab in a string must be written as \\t");
       ESCAPE_REGEXP.lastIndex = this.#at;
       if (next !== "\\") this.#at++;
       else if (ESCAPE_REGEXP.test(this.#text)) this.#at = ESCAPE_REGEXP.lastIndex;
-      else this.#fail("a backslash in a text is written \\\\");
+      else this.#fail("a backslash in a string must be written as \\\\");
     }
     const text: string = JSON.parse(this.#text.slice(start, ++this.#at));
-    if (!text.isWellFormed()) this.#fail("this text contains a lone surrogate", start);
+    if (!text.isWellFormed()) this.#fail("this string contains a lone surrogate", start);
     return text;
   }
 
@@ -146,15 +181,15 @@ class JsonReader {
     if (++this.#depth > JSON_DEPTH_MAX) this.#fail(`the document is nested deeper than ${JSON_DEPTH_MAX} levels`, open);
     const isOver = () => {
       const next = this.#next();
-      if (next === undefined) this.#fail(`this bracket is not closed: want ${close}`, open);
+      if (next === undefined) this.#fail(`unclosed bracket: expected ${close}`, open);
       return next === close;
     };
     while (!isOver()) {
       readPart();
       if (isOver()) break;
-      if (this.#text[this.#at] !== ",") this.#refuse(`want a comma or ${close} before this`);
+      if (this.#text[this.#at] !== ",") this.#refuse(`expected a comma or ${close} before this`);
       const comma = this.#at++;
-      if (isOver()) this.#fail(`no comma stands before ${close}`, comma);
+      if (isOver()) this.#fail(`trailing comma before ${close}`, comma);
     }
     this.#at++;
     this.#depth--;
@@ -170,10 +205,10 @@ class JsonReader {
     const members = new Map<string, unknown>();
     const places = new Map<string, number>();
     this.#parts("}", () => {
-      if (this.#next() !== '"') this.#refuse('want the name of a member between double quotes (")');
+      if (this.#next() !== '"') this.#refuse('expected a key in double quotes (")');
       const at = this.#at;
       const name = this.#string();
-      if (this.#next() !== ":") this.#refuse("want a colon after the name of a member");
+      if (this.#next() !== ":") this.#refuse("expected a colon after the key");
       this.#at++;
       const first = places.get(name);
       // Capped, because locating each one scans the text before it.
@@ -189,6 +224,6 @@ class JsonReader {
 
   #repetition(name: string, first: number, again: number): string {
     const shown = JSON.stringify(name.slice(0, 64));
-    return `${this.#place(again)}: ${shown} stands here again, and what it has in ${this.#place(first)} does not count`;
+    return `${this.#place(again)}: ${shown} is a duplicate key, overriding ${this.#place(first)}`;
   }
 }

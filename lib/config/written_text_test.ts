@@ -26,7 +26,7 @@ Deno.test("writtenSecret() is the secret without mark and line ends, and nothing
     assertEquals(writtenSecret(utf16(`\ufeff pass${end}`, true)), " pass");
   }
   assertEquals(writtenSecret(utf8("\n")), "");
-  assertThrows(() => writtenSecret(new Uint8Array([0x70, 0xe4])), Error, "it is not text in UTF-8");
+  assertThrows(() => writtenSecret(new Uint8Array([0x70, 0xe4])), Error, "it is not UTF-8 text");
 });
 
 function problem(text: string): string {
@@ -36,39 +36,40 @@ function problem(text: string): string {
 }
 
 Deno.test("parseWrittenJson() names place and cause of what people write", () => {
-  const quotes = 'names and texts stand between double quotes (")';
-  const word = 'want a text between double quotes ("), a number, true, false or null';
+  const quotes = 'keys and strings need straight double quotes (")';
+  const word = 'expected a string in double quotes ("), a number, true, false or null';
   const cases: readonly (readonly [text: string, problem: string])[] = [
-    ['{\n  "a": 1,\n}', "line 2, column 9: no comma stands before }"],
-    ['{"a": [1, 2,]}', "line 1, column 12: no comma stands before ]"],
-    ['{\r\n  // ours\r\n  "a": 1}', "line 2, column 3: comments are not possible in JSON"],
-    ['{"a": 1 /* ours */}', "line 1, column 9: comments are not possible in JSON"],
-    ['{"a": 1} # ours', "line 1, column 10: comments are not possible in JSON"],
+    ['{\n  "a": 1,\n}', "line 2, column 9: trailing comma before }"],
+    ['{"a": [1, 2,]}', "line 1, column 12: trailing comma before ]"],
+    ['{\r\n  // ours\r\n  "a": 1}', "line 2, column 3: JSON does not allow comments"],
+    ['{"a": 1 /* ours */}', "line 1, column 9: JSON does not allow comments"],
+    ['{"a": 1} # ours', "line 1, column 10: JSON does not allow comments"],
     ["{'a': 1}", `line 1, column 2: ${quotes}`],
     ["{“a”: 1}", `line 1, column 2: ${quotes}`],
-    ["{a: 1}", 'line 1, column 2: want the name of a member between double quotes (")'],
+    ["```json\n{}\n```", "line 1, column 1: remove the Markdown code fence (```)"],
+    ["{a: 1}", 'line 1, column 2: expected a key in double quotes (")'],
     ['{"a": yes}', `line 1, column 7: ${word}`],
     ['{"a": 010}', `line 1, column 7: ${word}`],
-    ['{"a": }', "line 1, column 7: a value is missing here"],
-    ['{"a" 1}', "line 1, column 6: want a colon after the name of a member"],
-    ['{"a": 1\n "b": 2}', "line 2, column 2: want a comma or } before this"],
-    ['{"a": "C:\\secrets"}', "line 1, column 10: a backslash in a text is written \\\\"],
-    ['{"a": "x\ty"}', "line 1, column 9: a tab in a text is written \\t"],
-    ['{"a": "x\n}', "line 1, column 7: this quote is not closed in its line"],
-    ['{"é🙂": "\ufffd"}', "line 1, column 9: this is not text in UTF-8"],
-    ['{\u00a0"a": 1}', "line 1, column 2: an invisible character stands here"],
-    ['{"a": [1', "line 1, column 7: this bracket is not closed: want ]"],
-    ['{"a": 1}}', "line 1, column 9: more text follows the end of the document"],
-    ["", "line 1, column 1: the document ends too early"],
-    ['["\\ud800"]', "line 1, column 2: this text contains a lone surrogate"],
+    ['{"a": }', "line 1, column 7: expected a value"],
+    ['{"a" 1}', "line 1, column 6: expected a colon after the key"],
+    ['{"a": 1\n "b": 2}', "line 2, column 2: expected a comma or } before this"],
+    ['{"a": "C:\\secrets"}', "line 1, column 10: a backslash in a string must be written as \\\\"],
+    ['{"a": "x\ty"}', "line 1, column 9: a tab in a string must be written as \\t"],
+    ['{"a": "x\n}', "line 1, column 7: unterminated string"],
+    ['{"é🙂": "\ufffd"}', "line 1, column 9: invalid UTF-8"],
+    ['{\u00a0"a": 1}', "line 1, column 2: unexpected invisible character"],
+    ['{"a": [1', "line 1, column 7: unclosed bracket: expected ]"],
+    ['{"a": 1}}', "line 1, column 9: unexpected text after the document"],
+    ["", "line 1, column 1: unexpected end of file"],
+    ['["\\ud800"]', "line 1, column 2: this string contains a lone surrogate"],
   ];
   for (const [text, expected] of cases) assertEquals(problem(text), expected, text);
 });
 
-Deno.test("parseWrittenJson() tells of a member that stands twice, and takes the last one as the standard does", () => {
+Deno.test("parseWrittenJson() reports a duplicate key, and takes the last one as the standard does", () => {
   const { repeated, value } = parseWrittenJson('{"a": 1, "b": {"a": 2},\n "a": 3, "__proto__": 4}');
   assertEquals(repeated, [
-    'line 2, column 2: "a" stands here again, and what it has in line 1, column 2 does not count',
+    'line 2, column 2: "a" is a duplicate key, overriding line 1, column 2',
   ]);
   assertEquals(Object.entries(value as object), [["a", 3], ["b", { a: 2 }], ["__proto__", 4]]);
   const many = `{${'"a":1,'.repeat(CONFIG_MAX_BYTES / 8)}"a":1}`;

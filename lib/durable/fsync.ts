@@ -11,7 +11,7 @@ import type { FileSystem, WritableFile } from "./file_system.ts";
 import { splitPath } from "./replace_file.ts";
 
 function fsyncError(what: string, cause: unknown): FleetError {
-  return new FleetError(`Cannot know what is on the disk: ${what}: ${errorText(cause)}`, {
+  return new FleetError(`Cannot guarantee durability: ${what}: ${errorText(cause)}`, {
     code: "E_FSYNC",
     retry: "fatal",
     failureClass: "environment",

@@ -142,7 +142,7 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
     throw new JournalCorruptError("checksum", `its checksum is ${sha256}, its content has ${rewritten.sha256}`);
   }
   if (!sameBytes(rewritten.bytes, bytes)) {
-    throw new JournalCorruptError("form", "it is not in the one form that its writer makes");
+    throw new JournalCorruptError("form", "it is not in canonical form");
   }
   return { schema, seq, body: checked("body", () => reader.body(body, "")) };
 }

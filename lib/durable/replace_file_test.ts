@@ -62,7 +62,7 @@ Deno.test("replaceFileWith() returns what the writer returns, and leaves the old
   assertEquals([(await fs.stat("/f"))?.sizeBytes, await fs.list("/")], [6, ["f"]]);
 });
 
-Deno.test("a temporary name stands beside its target and is never the same", () => {
+Deno.test("a temporary name is beside its target and is never the same", () => {
   assertMatch(tempPath("/var/lib/x.json"), /^\/var\/lib\/\.x\.json\.[0-9a-f]{16}\.tmp$/);
   assertMatch(tempPath("/x"), /^\/\.x\.[0-9a-f]{16}\.tmp$/);
   assertNotEquals(randomSuffix(), randomSuffix());

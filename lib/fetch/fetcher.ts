@@ -57,7 +57,12 @@ export function artifactFetcher(options: OciFetcherOptions): Fetcher {
       const scheme = /^([a-z]+):/.exec(request.url)?.[1] ?? "";
       const fetcher = fetchers.find(({ schemes }) => schemes.includes(scheme));
       if (fetcher !== undefined) return fetcher.fetch(request, signal);
-      throw fetchError({ shownUrl: shownUrl(request.url) }, "E_FETCH_URL", "only https and oci are fetched", "policy");
+      throw fetchError(
+        { shownUrl: shownUrl(request.url) },
+        "E_FETCH_URL",
+        "only https and oci are supported",
+        "policy",
+      );
     },
   };
 }
@@ -69,7 +74,7 @@ export function httpsFetcher(options: FetchOptions = {}): Fetcher {
     async *fetch({ url, maxBytes, offsetBytes = 0, timeoutMs, isWhole }, signal) {
       const subject = { shownUrl: shownUrl(url) };
       if (URL.parse(url)?.protocol !== "https:") {
-        throw fetchError(subject, "E_FETCH_URL", "only https is fetched here", "policy");
+        throw fetchError(subject, "E_FETCH_URL", "only https is supported", "policy");
       }
       using run = openFetchRun(subject, options, signal, timeoutMs);
       yield* transfer({
@@ -130,7 +135,7 @@ function checkLayer(subject: FetchSubject, layer: OciDescriptor, sha256: string,
     throw fetchError(subject, "E_FETCH_TOO_LARGE", problem, "policy");
   }
   if (layer.digest !== `sha256:${sha256}`) {
-    const problem = `its layer is ${layer.digest}, the attempt wants sha256:${sha256}`;
+    const problem = `its layer is ${layer.digest}, the attempt expects sha256:${sha256}`;
     throw fetchError(subject, "E_FETCH_MANIFEST", problem, "policy");
   }
 }

@@ -69,7 +69,7 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
 }
 
 function mismatchedParts(subject: FetchSubject): FleetError {
-  const problem = "what came over several connections is not one artifact";
+  const problem = "the resumed parts do not add up to the artifact";
   return fetchError(subject, "E_FETCH_RANGE", problem, "environment");
 }
 
@@ -139,7 +139,7 @@ async function* transferOnce(state: Transfer): AsyncGenerator<Uint8Array, string
     let endBytes = 0;
     if (response.body !== null) {
       const body = new WatchedBody(response.body, clock);
-      const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no byte within ${stallTimeoutMs} ms`, "environment");
+      const stalled = fetchError(state, "E_FETCH_TIMEOUT", `no data within ${stallTimeoutMs} ms`, "environment");
       void body.watch(stallTimeoutMs, connection.signal, () => connection.abort(stalled));
       endBytes = yield* readChunks(state, plan, body);
     }
@@ -252,7 +252,7 @@ function lengthError(asked: BodyRequest, totalBytes: number | undefined): FleetE
     return fetchError(asked, "E_FETCH_TOO_LARGE", problem, "policy");
   }
   if (totalBytes !== undefined && totalBytes < offsetBytes) {
-    const problem = `the server has ${totalBytes} bytes, ${offsetBytes} are there`;
+    const problem = `the server has ${totalBytes} bytes, but ${offsetBytes} are already downloaded`;
     return fetchError(asked, "E_FETCH_RANGE", problem, "environment");
   }
   return undefined;
@@ -274,7 +274,7 @@ export function planBody(asked: BodyRequest, status: number, headers: Headers): 
   }
   const part = status === 206 && asked.isRange ? partOf(headers) : undefined;
   if (asked.isRange && status !== 200 && part?.from !== asked.offsetBytes && !UNRELATED_STATUSES.has(status)) {
-    const problem = `the server does not send the part from byte ${asked.offsetBytes} on (status ${status})`;
+    const problem = `the server cannot resume at byte ${asked.offsetBytes} (status ${status})`;
     throw fetchError(asked, "E_FETCH_RANGE", problem, "environment");
   }
   if (status !== 200 && part === undefined) throw statusError(asked, status, headers);

@@ -23,7 +23,7 @@ Deno.test("planBody() takes a length at the limit and refuses one above it befor
   assertEquals(refusal({}, 200, { "content-length": `${MAX_BYTES + 1}` }), "E_FETCH_TOO_LARGE policy");
 });
 
-Deno.test("planBody() leaves a missing or senseless length to the counting, and knows whether there is an end", () => {
+Deno.test("planBody() leaves a missing or invalid length to the counting, and knows whether there is an end", () => {
   for (const headers of [{}, { "content-length": "-1" }, { "content-length": "many" }]) {
     const { totalBytes, hasEnd } = plan({}, 200, headers);
     assertEquals([totalBytes, hasEnd], [undefined, false]);
@@ -38,7 +38,7 @@ Deno.test("planBody() refuses every redirect", () => {
   }
 });
 
-Deno.test("planBody() tells a wrong release from a server in trouble by the status", () => {
+Deno.test("planBody() reports a wrong release from a server in trouble by the status", () => {
   for (const status of [201, 204, 206, 300, 304, 400, 401, 403, 404, 410, 416, 451]) {
     assertEquals(refusal({}, status), "E_FETCH_STATUS policy");
   }
@@ -47,7 +47,7 @@ Deno.test("planBody() tells a wrong release from a server in trouble by the stat
   }
 });
 
-Deno.test("planBody() remembers a coding, which refuses nothing", () => {
+Deno.test("planBody() remembers an encoding, which refuses nothing", () => {
   for (const encoding of ["gzip", "aws-chunked", "utf-8", "identity, gzip"]) {
     assertEquals(plan({}, 200, { "content-encoding": encoding }).encoding, encoding);
   }
@@ -74,7 +74,7 @@ Deno.test("planBody() takes the rest of an artifact from where it was asked for 
   assertEquals(refusal(REST, 206, { "content-range": `bytes 10-2000/${MAX_BYTES + 1}` }), "E_FETCH_TOO_LARGE policy");
 });
 
-Deno.test("planBody() tells a server that gives no part from one that gives nothing now", () => {
+Deno.test("planBody() reports a server that gives no part from one that gives nothing now", () => {
   for (const status of [400, 403, 404, 416, 500, 501, 502]) {
     assertEquals(refusal(REST, status), "E_FETCH_RANGE environment");
   }

@@ -92,12 +92,12 @@ export function statusError(subject: FetchSubject, status: number, headers: Head
 
 /** Explains bytes that do not match. A declared encoding alone is never an error. */
 export function encodingError(subject: FetchSubject, encoding: string): FleetError {
-  const problem = `the server sends it encoded (${encoding}), which was not asked for`;
+  const problem = `the server sends it encoded (${encoding}), which was not requested`;
   return fetchError(subject, "E_FETCH_ENCODING", problem, "policy");
 }
 
 export function pageError(subject: FetchSubject): FleetError {
-  const problem = "a web page came: a login page on the way to the host, or the host has nothing else under this URL";
+  const problem = "received a web page: a captive portal is in the way, or the URL does not point to a file";
   return fetchError(subject, "E_FETCH_PAGE", problem, "environment");
 }
 
@@ -109,19 +109,19 @@ const CONNECTION_PROBLEMS: readonly (readonly [pattern: RegExp, code: string, pr
     "E_FETCH_TLS",
     "the server's certificate is not valid yet, or this device's clock is wrong",
   ],
-  [/UnknownIssuer/, "E_FETCH_TLS", "no authority that this device trusts issued the server's certificate"],
+  [/UnknownIssuer/, "E_FETCH_TLS", "the server's certificate was not issued by a trusted CA"],
   [
     /CaUsedAsEndEntity/,
     "E_FETCH_TLS",
-    "the server's certificate is an authority's own: a server needs one that an authority issued",
+    "the server presents a CA certificate: it needs a server certificate issued by a CA",
   ],
   [/not valid for name|NotValidForName/, "E_FETCH_TLS", "the server's certificate is for another name"],
   [/peer certificate/, "E_FETCH_TLS", "the server's certificate is not valid"],
-  [/tls|corrupt message|fatal alert|handshake/i, "E_FETCH_TLS", "the server does not speak TLS as it must"],
-  [/dns error/, "E_FETCH_DNS", "the name of the host cannot be resolved"],
+  [/tls|corrupt message|fatal alert|handshake/i, "E_FETCH_TLS", "the TLS handshake failed"],
+  [/dns error/, "E_FETCH_DNS", "the host name cannot be resolved"],
   [/os error 111/, "E_FETCH_CONNECT", "the connection was refused"],
   [/os error 1(?:01|13)/, "E_FETCH_CONNECT", "there is no route to the host"],
-  [/tunnel|proxy/i, "E_FETCH_CONNECT", "the proxy gave no connection"],
+  [/tunnel|proxy/i, "E_FETCH_CONNECT", "the proxy did not open a connection"],
 ];
 
 /** Classifies what the runtime threw for a request that got no response. */
@@ -152,7 +152,7 @@ export function bodyError(
 ): FleetError {
   if (error instanceof FleetError) return error;
   const of = totalBytes === undefined ? "" : ` of ${totalBytes}`;
-  const problem = `the body broke off after ${receivedBytes}${of} bytes`;
+  const problem = `the body was cut off after ${receivedBytes}${of} bytes`;
   return fetchError(subject, "E_FETCH_TRUNCATED", problem, "environment", error);
 }
 

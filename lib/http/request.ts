@@ -128,7 +128,7 @@ async function readWhole(
 ): Promise<Uint8Array<ArrayBuffer>> {
   const announced = Number(response.headers.get("content-length") ?? 0);
   const tooLarge = () =>
-    fetchError(subject, "E_FETCH_MANIFEST", `the answer has more than ${maxBytes} bytes`, "policy");
+    fetchError(subject, "E_FETCH_MANIFEST", `the response has more than ${maxBytes} bytes`, "policy");
   // A response to HEAD has a length but no body.
   if (response.body !== null && announced > maxBytes) throw tooLarge();
   const chunks: Uint8Array<ArrayBuffer>[] = [];

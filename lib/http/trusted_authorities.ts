@@ -120,6 +120,6 @@ function authoritiesOfFile(caFile: string | undefined): string[] {
   }
   const trusted = usable(certificates);
   if (trusted.length > 0) return trusted;
-  const problem = certificates.length === 0 ? "holds no certificate in PEM" : "holds no valid certificate";
+  const problem = certificates.length === 0 ? "contains no PEM certificate" : "contains no valid certificate";
   throw new Error(`the CA file ${caFile} ${problem}`);
 }

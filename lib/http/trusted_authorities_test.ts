@@ -39,7 +39,7 @@ async function inWorld(test: (world: World) => Promise<void>): Promise<void> {
   }
 }
 
-Deno.test("certificatesIn() takes each certificate by itself, whatever stands between, around and within", () => {
+Deno.test("certificatesIn() takes each certificate by itself, whatever is between, around and within", () => {
   const one = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
   const together = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----";
   assertEquals(certificatesIn(`\ufeff# ours\r\n${together}${together}`), [one, one]);
@@ -100,9 +100,9 @@ Deno.test("trustedAuthorities() leaves out what the runtime cannot read, and tru
     assertEquals(trusted(undefined, [[store]]), ["first", "second"]);
     assertEquals(trusted(store, []), ["first", "second"]);
     const none = await write("none.pem", broken);
-    assertThrows(() => trustedAuthorities(none, []), Error, `the CA file ${none} holds no valid certificate`);
+    assertThrows(() => trustedAuthorities(none, []), Error, `the CA file ${none} contains no valid certificate`);
     const text = await write("text.pem", "our authority");
-    assertThrows(() => trustedAuthorities(text, []), Error, `the CA file ${text} holds no certificate in PEM`);
+    assertThrows(() => trustedAuthorities(text, []), Error, `the CA file ${text} contains no PEM certificate`);
     assertThrows(
       () => trustedAuthorities("/missing", []),
       Error,

@@ -76,13 +76,13 @@ export function tokenUrl(
   challenge: Extract<Challenge, { kind: "bearer" }>,
   scope: string,
 ): { readonly url: string } | { readonly problem: string } {
-  if (!URL.canParse(challenge.realm)) return { problem: "it names no URL for tokens" };
+  if (!URL.canParse(challenge.realm)) return { problem: "its token URL is invalid" };
   const url = new URL(challenge.realm);
   // Plain HTTP would expose credentials and token.
-  if (url.protocol !== "https:") return { problem: "its tokens do not come over https" };
-  if (url.username !== "" || url.password !== "") return { problem: "its URL for tokens has credentials" };
+  if (url.protocol !== "https:") return { problem: "its token URL is not https" };
+  if (url.username !== "" || url.password !== "") return { problem: "its token URL contains credentials" };
   const wanted = challenge.scope ?? scope;
-  if (!SCOPE_REGEXP.test(wanted)) return { problem: "it names a scope that is none" };
+  if (!SCOPE_REGEXP.test(wanted)) return { problem: "its scope is invalid" };
   url.hash = "";
   if (challenge.service !== undefined) url.searchParams.set("service", challenge.service);
   for (const one of wanted.split(" ").filter((part) => part !== "")) url.searchParams.append("scope", one);
@@ -130,12 +130,12 @@ export function loginOf(text: string, host: string, file: string): RegistryLogin
   const name = namesOf(host).find((one) => Object.hasOwn(auths, one));
   if (name === undefined) return undefined;
   const { auth } = (auths as Record<string, { auth?: unknown } | null>)[name] ?? {};
-  if (typeof auth !== "string") throw usage(file, `its login for ${host} is kept by a helper program`);
+  if (typeof auth !== "string") throw usage(file, `its login for ${host} is stored in a credential helper`);
   let pair: string;
   try {
     pair = new TextDecoder().decode(Uint8Array.from(atob(auth), (character) => character.charCodeAt(0)));
   } catch {
-    throw usage(file, `its login for ${host} is no base64`);
+    throw usage(file, `its login for ${host} is not valid base64`);
   }
   const colon = pair.indexOf(":");
   if (colon < 1) throw usage(file, `its login for ${host} has no user`);

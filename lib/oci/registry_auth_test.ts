@@ -55,16 +55,16 @@ Deno.test("tokenUrl() asks for what the registry names, or for the repository", 
 });
 
 Deno.test("tokenUrl() refuses realms that are not https, or not a service", () => {
-  assertEquals(urlOf("http://auth.example/token"), "its tokens do not come over https");
-  assertEquals(urlOf("file:///etc/passwd"), "its tokens do not come over https");
-  assertEquals(urlOf("/token"), "it names no URL for tokens");
-  assertEquals(urlOf("https://user:secret@auth.example/"), "its URL for tokens has credentials");
+  assertEquals(urlOf("http://auth.example/token"), "its token URL is not https");
+  assertEquals(urlOf("file:///etc/passwd"), "its token URL is not https");
+  assertEquals(urlOf("/token"), "its token URL is invalid");
+  assertEquals(urlOf("https://user:secret@auth.example/"), "its token URL contains credentials");
   for (const scope of ["a\nb", "a&b", "", "x".repeat(1_025)]) {
-    assertEquals(urlOf("https://auth.example/", { scope }), "it names a scope that is none");
+    assertEquals(urlOf("https://auth.example/", { scope }), "its scope is invalid");
   }
 });
 
-Deno.test("tokenOf() takes a token that can stand in a header", () => {
+Deno.test("tokenOf() takes a token that is valid in a header", () => {
   assertEquals(tokenOf({ token: "a.b-c_d~+/=" }), "a.b-c_d~+/=");
   assertEquals(tokenOf({ access_token: "x" }), "x");
   for (const value of [null, 1, "x", [], {}, { token: 1 }, { token: "" }, { token: "a b" }, { token: "a\r\nx: y" }]) {
@@ -97,9 +97,9 @@ Deno.test("loginOf() finds logins under the names that docker and podman write",
 
 Deno.test("loginOf() says what is wrong with a file, and never what is in it", () => {
   const cases: readonly (readonly [unknown, string])[] = [
-    [{ [HOST]: {} }, "is kept by a helper program"],
-    [{ [HOST]: null }, "is kept by a helper program"],
-    [{ [HOST]: { auth: "%%%" } }, "is no base64"],
+    [{ [HOST]: {} }, "is stored in a credential helper"],
+    [{ [HOST]: null }, "is stored in a credential helper"],
+    [{ [HOST]: { auth: "%%%" } }, "is not valid base64"],
     [{ [HOST]: { auth: btoa("s3cret") } }, "has no user"],
   ];
   for (const [auths, problem] of cases) {
@@ -107,8 +107,8 @@ Deno.test("loginOf() says what is wrong with a file, and never what is in it", (
     assertEquals([error.code, error.message], ["E_USAGE", `Cannot use auth.json: its login for ${HOST} ${problem}`]);
   }
   const { message } = assertThrows(() => loginOf("s3cret", HOST, "auth.json"), FleetError);
-  assertEquals(message.slice(0, 41), "Cannot use auth.json: line 1, column 1: w");
+  assertEquals(message.slice(0, 41), "Cannot use auth.json: line 1, column 1: e");
   assertEquals(message.includes("s3cret"), false);
   const twice = `{"auths": {"${HOST}": {}, "${HOST}": {}}}`;
-  assertThrows(() => loginOf(twice, HOST, "auth.json"), FleetError, `"${HOST}" stands here again`);
+  assertThrows(() => loginOf(twice, HOST, "auth.json"), FleetError, `"${HOST}" is a duplicate key`);
 });

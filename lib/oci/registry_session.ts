@@ -104,7 +104,7 @@ export class RegistrySession {
       return { document, mediaType, digest, sizeBytes: bytes.byteLength };
     } catch (error) {
       if (isFleetError(error, "E_DECODE")) throw wrong(`its manifest ${name}: ${error.message}`, error);
-      throw wrong(`its manifest ${name} is no JSON`, error);
+      throw wrong(`its manifest ${name} is not JSON`, error);
     }
   }
 
@@ -165,7 +165,7 @@ export class RegistrySession {
 
   #statusError(status: number, headers: Headers) {
     if (status === 401 || status === 403) {
-      const who = this.#options.login === undefined ? "whoever asks without a login" : "this login";
+      const who = this.#options.login === undefined ? "anonymous access" : "this login";
       return fetchError(this.#run, "E_FETCH_LOGIN", `the registry refuses ${who} (status ${status})`, "policy");
     }
     return statusError(this.#run, status, headers);
@@ -198,7 +198,7 @@ export class RegistrySession {
     // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
     const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope);
     if ("problem" in asked) {
-      throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry cannot be asked: ${asked.problem}`, "policy");
+      throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry's challenge is unusable: ${asked.problem}`, "policy");
     }
     const authorization = this.#basic();
     const headers = authorization === undefined ? {} : { authorization };
@@ -212,7 +212,7 @@ export class RegistrySession {
     }
     const token = tokenOf(value);
     if (token !== undefined) return token;
-    throw fetchError(this.#run, "E_FETCH_LOGIN", "the registry's token service gave no token", "policy");
+    throw fetchError(this.#run, "E_FETCH_LOGIN", "the registry's token service returned no token", "policy");
   }
 }
 
@@ -233,7 +233,7 @@ const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 307, 308]);
 /** Where a response redirects to. Only https URLs without credentials are allowed. */
 export function redirectTarget(from: string, status: number, location: string | null): RedirectTarget {
   if (!REDIRECTS.has(status)) return { kind: "none" };
-  if (location === null || !URL.canParse(location, from)) return { kind: "refused", problem: "to nowhere" };
+  if (location === null || !URL.canParse(location, from)) return { kind: "refused", problem: "to an invalid location" };
   const to = new URL(location, from);
   if (to.protocol !== "https:") return { kind: "refused", problem: `to ${to.protocol.slice(0, -1)}, must be https` };
   if (to.username !== "" || to.password !== "") return { kind: "refused", problem: "to a URL with credentials" };

@@ -21,8 +21,8 @@ Deno.test("redirectTarget() follows https to https", () => {
 });
 
 Deno.test("redirectTarget() refuses everything else", () => {
-  assertEquals(targetOf(307, null), "to nowhere");
-  assertEquals(targetOf(307, "https://"), "to nowhere");
+  assertEquals(targetOf(307, null), "to an invalid location");
+  assertEquals(targetOf(307, "https://"), "to an invalid location");
   assertEquals(targetOf(307, "http://storage.example/"), "to http, must be https");
   assertEquals(targetOf(307, "file:///etc/passwd"), "to file, must be https");
   assertEquals(targetOf(307, "data:text/plain,x"), "to data, must be https");

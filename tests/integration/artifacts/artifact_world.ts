@@ -25,7 +25,7 @@ export interface ArtifactWorld {
   readonly caFile: string;
 }
 
-/** Runs a test in a world of its own. */
+/** Runs a test in a fresh world. */
 export async function withArtifactWorld(test: (world: ArtifactWorld) => Promise<void>): Promise<void> {
   const directory = await Deno.makeTempDir({ prefix: "art-" });
   try {
@@ -44,7 +44,7 @@ export function artifactBytes(sizeBytes: number, seed = 1): Uint8Array<ArrayBuff
   return Uint8Array.from({ length: sizeBytes }, () => Math.floor(random() * 256));
 }
 
-/** How an installation ended, and what then stands where. */
+/** How an installation ended, and the files it left. */
 export interface InstallOutcome {
   /** `fetched`, `resumed`, or the error's code and class. */
   readonly verdict: string;

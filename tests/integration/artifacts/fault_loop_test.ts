@@ -54,7 +54,7 @@ const run = (world: FaultyWorld, stallTimeoutMs = 30_000) =>
   });
 
 for (const [scheme, within] of Object.entries(SCHEMES)) {
-  Deno.test(`${scheme}: one cut at the n-th chunk is taken up within the attempt, for every n`, () =>
+  Deno.test(`${scheme}: one cut at the n-th chunk is resumed within the attempt, for every n`, () =>
     within(async (world) => {
       const { proxy } = world;
       for (let chunk = 1;; chunk++) {

@@ -21,7 +21,7 @@ const PLATFORM = { architecture: ARCHITECTURE, os: "linux" };
 
 interface HostileWorld extends ArtifactWorld {
   readonly registry: ScriptedRegistry;
-  /** Installs what stands under a tag or digest, on a device of its own. */
+  /** Installs a tag or digest on a fresh device. */
   of(target: string, maxBytes?: number): Promise<InstallOutcome>;
 }
 
@@ -87,10 +87,10 @@ Deno.test("manifests and indexes that are not an agent's are refused before a by
     }
     const json = { "content-type": OCI_MANIFEST_TYPE };
     registry.answer("/v2/agent/manifests/html", () => new Response("<html>", { headers: json }));
-    assertStringIncludes((await of("html")).message, "is no JSON");
+    assertStringIncludes((await of("html")).message, "is not JSON");
     const gzip = { "content-type": OCI_MANIFEST_TYPE, "content-encoding": "gzip" };
     registry.answer("/v2/agent/manifests/gzip", () => new Response("x", { headers: gzip }));
-    assertStringIncludes((await of("gzip")).message, "is no JSON, and the registry sends it encoded (gzip)");
+    assertStringIncludes((await of("gzip")).message, "is not JSON, and the registry sends it encoded (gzip)");
     registry.answer(
       "/v2/agent/manifests/login",
       () => new Response("<html>", { headers: { "content-type": "text/html" } }),
@@ -153,7 +153,7 @@ Deno.test("a registry at an IPv6 address", () =>
     assertEquals((await install(world, { url, sha256: SHA256, maxBytes: BYTES.length })).verdict, "fetched");
   }));
 
-Deno.test("what an attempt over https has left, one over oci takes up", () =>
+Deno.test("what an attempt over https has left, one over oci resumes", () =>
   withArtifactWorld(async (world) => {
     const certificate = await world.authority.issue();
     await using host = startArtifactHost({ certificate });

@@ -87,7 +87,7 @@ testWith(
 
 testWith(
   "nginx",
-  "nginx: a connection that is cut or falls silent is taken up, with ranges and without",
+  "nginx: a connection that is cut or falls silent is resumed, with ranges and without",
   (program) =>
     withNginx(program, async (world) => {
       for (const location of ["plain", "dated", "untold", "whole"]) {
@@ -109,7 +109,7 @@ testWith(
 
 testWith(
   "nginx",
-  "nginx: a file that changes while it is fetched is begun anew, and the new one decides",
+  "nginx: a file that changes while it is fetched is downloaded again, and the new one decides",
   (program) =>
     withNginx(program, async (world) => {
       const newer = artifactBytes(700_000, 2);

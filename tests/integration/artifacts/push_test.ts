@@ -68,7 +68,7 @@ Deno.test("an agent goes whole, also to registries that lose pieces or take none
       assertEquals(registry.stored.get(DIGEST), BYTES);
       const again = await push();
       assertEquals([again.code, agentUploads(registry).length], [0, 1]);
-      assertStringIncludes(again.out, "were there");
+      assertStringIncludes(again.out, "skipped");
     });
   }
 });
@@ -81,7 +81,7 @@ Deno.test("a proxy that refuses a large request gets pieces, or the larger ones 
       const { code, err } = await push();
       assertEquals(code, 8, err);
       assertEquals(agentUploads(registry).filter(([method]) => method === "PATCH").length, extra > 0 ? 0 : 1);
-      if (extra > 0) assertStringIncludes(err, `it takes no pieces below ${least} bytes`);
+      if (extra > 0) assertStringIncludes(err, `it requires chunks of at least ${least} bytes`);
     });
   }
   await withRegistry(async ({ registry, push }) => {
@@ -121,7 +121,7 @@ Deno.test("a repository that does not exist yet is read with a token that may wr
     world.override = ({ method }) => method === "POST" ? Response.json({ errors }, { status: 404 }) : undefined;
     const missing = await push();
     assertEquals([missing.code, registry.uploads], [8, []]);
-    assertStringIncludes(missing.err, "it has no such repository and makes none by itself (NAME_UNKNOWN)");
+    assertStringIncludes(missing.err, "the repository does not exist (NAME_UNKNOWN)");
   }));
 
 Deno.test("an upload goes on at another host, which gets no login", () =>
@@ -155,7 +155,7 @@ Deno.test("an upload that fails again and again is begun a bounded number of tim
     assertEquals([(await world.push()).code, tries], [0, PUSH_STARTS_MAX + 2]);
   }));
 
-Deno.test("a registry's refusal is told by its code and none of its words", () =>
+Deno.test("a registry's refusal is reported by its code and none of its words", () =>
   withRegistry(async (world) => {
     const errors = [{ code: "DENIED", message: "\u001b[31mwords\u001b[0m" }];
     for (const [status, exitCode] of [[405, 8], [403, 6], [413, 8]] as const) {
@@ -179,5 +179,5 @@ Deno.test("a tag that somebody else moves meanwhile is noticed", () =>
     };
     const { code, err } = await world.push();
     assertEquals(code, 8);
-    assertStringIncludes(err, "somebody else pushes to the same tag");
+    assertStringIncludes(err, "someone else is pushing to it");
   }));

@@ -95,7 +95,7 @@ Deno.test("redirects to anything but https without credentials are refused, and 
       [`http://${other.host}/x`, "to http, must be https"],
       [`https://user:secret@${other.host}/x`, "to a URL with credentials"],
       ["file:///etc/passwd", "to file, must be https"],
-      ["https://", "to nowhere"],
+      ["https://", "to an invalid location"],
     ] as const;
     for (const [location, problem] of cases) {
       registry.answer(BLOB, redirect(location));
@@ -129,7 +129,7 @@ Deno.test("challenges that cannot be answered, and token services that give none
     challenged(`Bearer realm="http://${other.host}/token"`);
     const plain = await install();
     assertEquals(plain.verdict, "E_FETCH_LOGIN policy");
-    assertStringIncludes(plain.message, "its tokens do not come over https");
+    assertStringIncludes(plain.message, "its token URL is not https");
     challenged(`Bearer realm="${other.origin}/token"`);
     const answers: readonly (readonly [() => Response, string])[] = [
       [() => Response.json({}), "E_FETCH_LOGIN policy"],

@@ -90,7 +90,7 @@ testWith(
       ]);
       const text = await world.fleetctl(["artifact", "inspect", `${base}@${digest}`]);
       assertEquals(text.code, 0);
-      for (const part of ["takes it", digest, sha256Hex(OURS), "artifacts:", "application/vnd.nationtech"]) {
+      for (const part of ["accepts it", digest, sha256Hex(OURS), "artifacts:", "application/vnd.nationtech"]) {
         assertStringIncludes(text.out, part);
       }
       const script = await world.file("script", new TextEncoder().encode("#!/bin/sh\nexit 0\n"));
@@ -120,7 +120,7 @@ testWith(
       const other = await world.file("other", OURS);
       const taken = await push(other);
       assertEquals([taken.code, taken.out], [4, ""]);
-      assertStringIncludes(taken.err, `it names another artifact, ${first.digest}`);
+      assertStringIncludes(taken.err, `the tag points to another artifact, ${first.digest}`);
       assertStringIncludes(taken.err, "--force");
       const forced = await push(other, "--force");
       assertEquals(forced.code, 0);

@@ -1,5 +1,5 @@
 import { assertEquals, assertInstanceOf, assertRejects, assertStringIncludes } from "@std/assert";
-import { flag, integer, object, optional } from "../../../contracts/codec.ts";
+import { flag, integer, list, object, oneOf, optional } from "../../../contracts/codec.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
 import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
 import {
@@ -49,27 +49,27 @@ Deno.test("readConfig() names every problem of the file at once", async () => {
   });
 });
 
-Deno.test("readConfig() only tells unknown members to a program that can be rolled back", async () => {
+Deno.test("readConfig() only reports unknown members to a program that can be rolled back", async () => {
   await withFile('{"port": 3, "ports": 1}', 0o640, async (path) => {
-    const told: string[] = [];
-    assertEquals(await readConfig(path, decoder, { onUnknown: (line) => told.push(line) }), { port: 3 });
-    assertEquals(told, ["ports: is not known here, known are port, verbose"]);
+    const reported: string[] = [];
+    assertEquals(await readConfig(path, decoder, { onUnknown: (line) => reported.push(line) }), { port: 3 });
+    assertEquals(reported, ["ports: is not known here, known are port, verbose"]);
   });
 });
 
-Deno.test("readConfig() takes a file with a byte-order mark, and tells of a member that stands twice as of an unknown one", async () => {
+Deno.test("readConfig() takes a file with a byte-order mark, and reports a duplicate key like an unknown one", async () => {
   await withFile('\ufeff{"port": 3, "port": 4}', 0o640, async (path) => {
-    const repeated = 'line 1, column 13: "port" stands here again, and what it has in line 1, column 2 does not count';
+    const repeated = 'line 1, column 13: "port" is a duplicate key, overriding line 1, column 2';
     assertEquals(await configProblems(path), [repeated]);
-    const told: string[] = [];
-    assertEquals(await readConfig(path, decoder, { onUnknown: (line) => told.push(line) }), { port: 4 });
-    assertEquals(told, [repeated]);
+    const reported: string[] = [];
+    assertEquals(await readConfig(path, decoder, { onUnknown: (line) => reported.push(line) }), { port: 4 });
+    assertEquals(reported, [repeated]);
   });
 });
 
 Deno.test("readConfig() names one problem for a file that is missing, no file, no JSON or writable for everybody", async () => {
   await withFile("{", 0o640, async (path) => {
-    assertEquals(await configProblems(path), ["line 1, column 1: this bracket is not closed: want }"]);
+    assertEquals(await configProblems(path), ["line 1, column 1: unclosed bracket: expected }"]);
     const missing = await assertRejects(() => readConfig(`${path}.missing`, decoder), ConfigError);
     assertEquals(
       errorText(missing),
@@ -108,7 +108,7 @@ Deno.test("a configuration that cannot be read is the site's fault, one that can
   });
 });
 
-Deno.test("requireSecrets() tells a secret that cannot be read as the site's fault, one that is too large as the program's", async () => {
+Deno.test("requireSecrets() reports a secret that cannot be read as the site's fault, one that is too large as the program's", async () => {
   await withFile("secret", 0o640, async (path) => {
     const secret = { field: "nats.passwordFile", path };
     const missing = { field: "nats.tokenFile", path: `${path}.missing` };
@@ -166,5 +166,16 @@ Deno.test("readGuardedFile() does not wait for the writer of a named pipe", asyn
     const error = await assertRejects(() => read, FleetError);
     assertInstanceOf(error, FleetError);
     assertEquals(error.code, "E_FILE_KIND");
+  });
+});
+
+Deno.test("readConfig() names what cannot be seen in a rejected value", async () => {
+  await withFile('{"levels": ["in\u200bfo", "info "]}', 0o640, async (path) => {
+    const levels = object({ levels: list(oneOf(["info"]), 2) });
+    const { problems } = await assertRejects(() => readConfig(path, levels), ConfigError);
+    assertEquals(problems.map((problem) => problem.split(": ").at(-1)), [
+      "the value contains a zero-width space (U+200B)",
+      "the value starts or ends with whitespace",
+    ]);
   });
 });

@@ -86,7 +86,7 @@ export function bytesSent(host: ArtifactHost): number {
   return host.requests[0]?.bodyBytesSent ?? 0;
 }
 
-/** Runs a test in a world of its own. */
+/** Runs a test in a fresh world. */
 export async function withWorld(test: (world: World) => Promise<void>): Promise<void> {
   const authority = await createTestAuthority();
   const caFile = await Deno.makeTempFile({ prefix: "fleet-ca-", suffix: ".pem" });

@@ -31,7 +31,7 @@ Deno.test("fetch() yields the bytes as they are", () =>
     assertEquals([method, headers?.get("accept-encoding"), headers?.get("range")], ["GET", "identity", undefined]);
   }));
 
-Deno.test("bodies around the sizes of the buffers come whole, also when they break and are taken up again", () =>
+Deno.test("bodies around the sizes of the buffers come whole, also when they break and are resumed", () =>
   withWorld(async (world) => {
     const all = new Uint8Array(2 * DIGEST_CHUNK_BYTES + 1);
     for (let at = 0; at < all.length; at += 65_536) crypto.getRandomValues(all.subarray(at, at + 65_536));
@@ -84,7 +84,7 @@ Deno.test("each fault gives one typed error", () =>
     }
   }));
 
-Deno.test("nothing is decoded, and a coding refuses no bytes that are the artifact", () =>
+Deno.test("nothing is decoded, and an encoding refuses no bytes that are the artifact", () =>
   withWorld(async (world) => {
     const bombed = new Blob([new Uint8Array(64 * 1_024 * 1_024)]).stream().pipeThrough(new CompressionStream("gzip"));
     const bomb = new Uint8Array(await new Response(bombed).arrayBuffer());
@@ -207,7 +207,7 @@ Deno.test("certificates that are expired, unknown or for another name are refuse
     const cases = [
       [await world.authority.issueExpired(), "expired"],
       [await world.authority.issue({ notBefore: new Date(Date.now() + 3_600_000) }), "not valid yet"],
-      [await stranger.issue(), "authority"],
+      [await stranger.issue(), "not issued by a trusted CA"],
       [await world.authority.issue({ names: ["example.com"] }), "another name"],
     ] as const;
     for (const [certificate, word] of cases) {
@@ -229,7 +229,7 @@ Deno.test("a name, an IPv4 and an IPv6 address are each verified as what they ar
     }
   }));
 
-Deno.test("a missing or senseless CA file is an error of the device", () =>
+Deno.test("a missing or invalid CA file is an error of the device", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/agent", { kind: "file", bytes: BYTES });
     assertEquals(verdict(await fetchAll(world, url, { caFile: "/nonexistent/ca.pem" })), "E_FETCH_CA_FILE environment");

@@ -1,4 +1,4 @@
-/** Real TLS, real sockets: what is taken up again, and how often. */
+/** Real TLS, real sockets: what is resumed, and how often. */
 import { assertEquals, assertGreater, assertStringIncludes } from "@std/assert";
 import { FETCH_PROGRESS_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
@@ -9,7 +9,7 @@ import { createTestAuthority } from "../../tls/test_authority.ts";
 
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetch_world.ts";
 
-Deno.test("a transfer that breaks is taken up where it broke, under no condition", () =>
+Deno.test("a transfer that breaks is resumed where it broke, under no condition", () =>
   withWorld(async (world) => {
     const breaking = { kind: "truncated", bytes: BYTES, afterBytes: 20_000, etag: '"v1"' } as const;
     const fetched = await fetchAll(world, world.host.answer("/breaking", breaking));
@@ -24,7 +24,7 @@ Deno.test("a transfer that breaks is taken up where it broke, under no condition
     ]);
   }));
 
-Deno.test("a transfer is taken up again a bounded number of times", () =>
+Deno.test("a transfer is resumed a bounded number of times", () =>
   withWorld(async (world) => {
     const hopeless = { kind: "truncated", bytes: BYTES, afterBytes: 0, etag: '"v1"' } as const;
     const fetched = await fetchAll(world, world.host.answer("/hopeless", hopeless));
@@ -32,7 +32,7 @@ Deno.test("a transfer is taken up again a bounded number of times", () =>
     assertEquals(world.host.requests.length, 11);
   }));
 
-Deno.test("a transfer that falls silent is taken up again", () =>
+Deno.test("a transfer that falls silent is resumed", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/silent", { kind: "stall-in-body", bytes: BYTES, afterBytes: 30_000, etag: '"v1"' });
     const running = fetchAll(world, url, { bounds: { stallTimeoutMs: 100 } });
@@ -69,7 +69,7 @@ Deno.test("a server that refuses to send a part is asked for the whole", () =>
     }
   }));
 
-Deno.test("an answer without a length that ends too early is taken up, and one that ends there again has its end there", () =>
+Deno.test("an answer without a length that ends too early is resumed, and one that ends there again has its end there", () =>
   withWorld(async (world) => {
     const upTo = (length: number) => ({ kind: "open-ended", bytes: BYTES.subarray(0, length), end: "close" }) as const;
     for (const [index, known] of [{ artifact: BYTES }, {}].entries()) {
@@ -138,7 +138,7 @@ Deno.test("bytes that are there already are left out, whether or not the server 
     assertEquals(verdict(await fetchAll(world, short, { offsetBytes: BYTES.length })), "E_FETCH_RANGE environment");
   }));
 
-Deno.test("faults of the environment are repeated, what a rule refuses is not", () =>
+Deno.test("environment failures are retried, policy failures are not", () =>
   withWorld(async (world) => {
     const cases: readonly (readonly [ArtifactBehaviour, number])[] = [
       [{ kind: "status", status: 502 }, 1 + FETCH_RESUMES_MAX],
@@ -166,7 +166,7 @@ Deno.test("a server that is back within the time is no failure", () =>
     assertEquals(verdict(await running), "fetched");
   }));
 
-Deno.test("tries without progress are counted, and progress begins the count anew", () =>
+Deno.test("tries without progress are counted, and progress resets the count", () =>
   withWorld(async (world) => {
     const parts = 2 * FETCH_RESUMES_MAX;
     for (

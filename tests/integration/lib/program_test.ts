@@ -78,7 +78,7 @@ Deno.test("a typed error is one line on standard error, or one of the log", asyn
   const logged = await run("fleet", "log");
   assertEquals(logged.code, 1);
   const { level, message, error } = JSON.parse(logged.stderr);
-  assertEquals([level, message, error], ["error", "ended by an error", "Cannot do it: the sky fell (E_SKY)"]);
+  assertEquals([level, message, error], ["error", "exiting after an error", "Cannot do it: the sky fell (E_SKY)"]);
 });
 
 Deno.test("what an error quotes cannot steer the terminal that shows it", async () => {
@@ -92,14 +92,14 @@ Deno.test("a defect is one line with its place, and code 70", async () => {
   assertStringIncludes(plain.stderr, "fixture: internal error: x is not a function at ");
   assertEquals(plain.stderr.trimEnd().split("\n").length, 1);
   const logged = JSON.parse((await run("defect", "log")).stderr);
-  assertEquals(logged.message, "ended by a defect");
+  assertEquals(logged.message, "exiting after an internal error");
   assertStringIncludes(logged.stack, "fixtures/program.ts");
 });
 
 Deno.test("work that waits for nothing is a defect, not an end", async () => {
   const { code, stderr } = await run("stuck");
   assertEquals(code, 70);
-  assertStringIncludes(stderr, "fixture: internal error: it waits for nothing that could come");
+  assertStringIncludes(stderr, "fixture: internal error: deadlock: waiting with no pending work");
 });
 
 Deno.test("an error that nobody caught is one line without secrets, and code 70", async () => {

@@ -35,7 +35,7 @@ export interface ScriptedRegistry extends AsyncDisposable {
   document(name: string, mediaType: string, value: unknown): { mediaType: string; digest: string; size: number };
 }
 
-/** How a registry that takes uploads differs from docker-registry. Each is documented by somebody who runs one so. */
+/** How a registry that resumesloads differs from docker-registry. Each is documented by somebody who runs one so. */
 export interface UploadRules {
   /** `first-only`: Amazon ECR answers every piece with 201 and keeps the first. `refused`: Google's takes whole blobs. */
   pieces?: "first-only" | "refused";

@@ -10,7 +10,7 @@ import { type FaultProxy, startFaultProxy } from "./fault_proxy.ts";
 /** A running server. */
 export interface ServerProcess extends AsyncDisposable {
   readonly proxy: FaultProxy;
-  /** `localhost:port`, as it stands in URLs. */
+  /** `localhost:port`, as written in URLs. */
   readonly host: string;
   /** What it has written. */
   log(): Promise<string>;
