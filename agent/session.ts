@@ -67,7 +67,7 @@ interface SessionOptions {
 }
 
 function givenUp(): FleetError {
-  return new FleetError("Cannot go on: the client has given the connection to NATS up", {
+  return new FleetError("Cannot go on: the NATS client has stopped reconnecting", {
     code: "E_BUS_CLOSED",
     retry: "transient",
     failureClass: "environment",

@@ -6,17 +6,12 @@
 import type { AgentRelease } from "../contracts/agent_release.ts";
 import { BUCKETS } from "../contracts/buckets.ts";
 import type { Device } from "../contracts/device_resource.ts";
+import type { ResourceStore } from "../fleet/stores/port.ts";
 import type { BusEntry } from "../lib/bus/port.ts";
-import { systemClock } from "../lib/deadline.ts";
-import { silentLogger } from "../lib/log.ts";
-import { DeviceReconciler } from "../operator/devices/device_reconciler.ts";
+import { Devices } from "../operator/devices/devices.ts";
 import { type DeviceBucket, FleetCache } from "../operator/devices/fleet_cache.ts";
-import { FleetFeeds } from "../operator/devices/fleet_feeds.ts";
-import type { FleetWrites } from "../operator/devices/fleet_writes.ts";
-import { deviceSpecGroups } from "../operator/devices/group_source.ts";
-import { ReleaseReconciler } from "../operator/releases/release_reconciler.ts";
-import { Interner } from "../operator/runtime/interner.ts";
-import { WriteThrottle } from "../operator/runtime/status_write.ts";
+import { Releases } from "../operator/releases/releases.ts";
+import { FakeOperatorContext } from "../tests/fakes/fake_operator_context.ts";
 
 const ENCODER = new TextEncoder();
 const BOOT_ID = "b6d3a5ad-4b63-4d0e-9d3f-2f6a3d1c9b11";
@@ -70,10 +65,9 @@ function release(index: number): AgentRelease {
 export class OperatorFleet {
   readonly size: number;
   readonly view = new FleetCache();
-  readonly #interner = new Interner();
-  readonly #feeds: FleetFeeds;
-  readonly #devices: DeviceReconciler;
-  readonly #releases: ReleaseReconciler;
+  readonly #operator: FakeOperatorContext;
+  readonly #devices: Devices;
+  readonly #releases: Releases;
   readonly #again: string[] = [];
   readonly #releasesAgain = new Set<string>();
   #revision = 0;
@@ -82,68 +76,41 @@ export class OperatorFleet {
 
   private constructor(size: number) {
     this.size = size;
-    const writes = this.#writes();
-    const throttle = new WriteThrottle(0);
-    const time = { nowMs: () => this.#nowMs, watchedSinceMs: START_MS };
-    this.#feeds = new FleetFeeds({
-      view: this.view,
-      interner: this.#interner,
-      look: {
-        device: (id) => this.#again.push(id),
-        deviceLater: (id) => this.#again.push(id),
-        placement: () => {},
-        release: (name) => this.#releasesAgain.add(name),
-        releaseLater: () => {},
+    const { context } = this.#operator = new FakeOperatorContext({
+      fleet: this.view,
+      store: this.#store(),
+      time: { nowMs: () => this.#nowMs, watchedSinceMs: START_MS },
+      statusWriteIntervalMs: 0,
+      queue: (what) => {
+        const add = (key: string) => what === "device" ? this.#again.push(key) : this.#releasesAgain.add(key);
+        return { add, addAfter: add };
       },
-      log: silentLogger,
     });
-    this.#devices = new DeviceReconciler({
-      view: this.view,
-      store: { get: () => Promise.resolve(null) },
-      bucket: () => Promise.reject(new Error("nothing is read")),
-      writes,
-      groups: deviceSpecGroups,
-      clock: systemClock,
-      time,
-      throttle,
-      // Nobody falls silent here, however long it takes.
-      bounds: { heartbeatIntervalMs: 1, staleAfterMs: 1e12, lostAfterMs: 1e12 },
-      interner: this.#interner,
-      onRelease: (name) => this.#releasesAgain.add(name),
-      onPlacement: () => {},
-      log: silentLogger,
-    });
-    this.#releases = new ReleaseReconciler({ view: this.view, writes, time, throttle });
+    // No device goes stale, however long the benchmark takes.
+    const bounds = { heartbeatIntervalMs: 1, staleAfterMs: 1e12, lostAfterMs: 1e12 };
+    this.#releases = new Releases(context, (id) => this.#devices.enqueue(id));
+    this.#devices = new Devices({ ...context, bounds, releases: this.#releases, onPlacement: () => {} });
   }
 
   /** A fleet at rest: every document read, every status written. */
   static async of(size: number): Promise<OperatorFleet> {
     const fleet = new OperatorFleet(size);
     for (let index = 0; index < RELEASES; index++) {
-      fleet.#feeds.takeRelease({ kind: "put", resource: release(index) });
+      fleet.#operator.storeEvent("AgentRelease", { kind: "put", resource: release(index) });
     }
     for (let index = 0; index < size; index++) fleet.#add(index);
     await fleet.#settle();
     return fleet;
   }
 
-  /** What is written is what the store would give back. */
-  #writes(): FleetWrites {
-    const version = () => `w${++this.#revision}`;
-    const stored = <T extends { readonly metadata: object }>(resource: T, status: unknown): T => ({
-      ...resource,
-      metadata: { ...resource.metadata, resourceVersion: version() },
-      status,
-    });
-    const nothing = () => Promise.reject(new Error("nothing but statuses is written"));
-    return {
-      observing: false,
-      createDevice: nothing,
-      writeAttempt: nothing,
-      withdrawAttempt: nothing,
-      writeDeviceStatus: (device, status) => Promise.resolve({ ok: true, resource: stored(device, status) }),
-      writeReleaseStatus: (target, status) => Promise.resolve({ ok: true, resource: stored(target, status) }),
+  /** A store that accepts every status, and supports nothing else. */
+  #store(): ResourceStore {
+    const replaceStatus = (kind: string, name: string, status: unknown) => {
+      const resource = kind === "Device" ? this.view.device(name)?.device : this.view.release(name);
+      const metadata = { ...resource?.metadata, resourceVersion: `w${++this.#revision}` };
+      return Promise.resolve({ ok: true, resource: { ...resource, metadata, status } });
     };
+    return { replaceStatus } as unknown as ResourceStore;
   }
 
   #add(index: number): void {
@@ -161,7 +128,7 @@ export class OperatorFleet {
       },
       spec: { groups: ["edge"] },
     };
-    this.#feeds.takeDevice({ kind: "put", resource: device });
+    this.#operator.storeEvent("Device", { kind: "put", resource: device });
     this.#put(BUCKETS.deviceInfo, id, {
       schema: 1,
       deviceId: id,
@@ -187,7 +154,7 @@ export class OperatorFleet {
       receivedAtMs: ++this.#nowMs,
       deleted: false,
     };
-    this.#feeds.takeDocument(bucket, { kind: "entry", entry });
+    this.#operator.bucketEvent(bucket, { kind: "entry", entry });
   }
 
   #heartbeat(id: string): void {

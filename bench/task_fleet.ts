@@ -74,7 +74,7 @@ export function taskFleet({ canaryEvery = Infinity, incapableEvery = Infinity, s
 export async function storedFleet(store: ResourceStore, options: TaskFleetOptions): Promise<FleetCache> {
   const fleet = taskFleet(options);
   const ids = [...fleet.deviceIds];
-  let toldVersion = 0;
+  let watchedVersion = 0;
   for (let from = 0; from < ids.length; from += DEVICES_AT_ONCE) {
     await Promise.all(
       ids.slice(from, from + DEVICES_AT_ONCE).map(async (name) => {
@@ -82,11 +82,11 @@ export async function storedFleet(store: ResourceStore, options: TaskFleetOption
         const created = await store.create("Device", { name, labels, spec: { groups: ["edge"] } });
         if (!created.ok) throw new Error(`Cannot make device ${name}: ${created.why}`);
         fleet.putDevice(created.resource);
-        toldVersion = Math.max(toldVersion, Number(created.resource.metadata.resourceVersion));
+        watchedVersion = Math.max(watchedVersion, Number(created.resource.metadata.resourceVersion));
       }),
     );
   }
-  fleet.toldVersion = String(toldVersion);
+  fleet.watchedVersion = String(watchedVersion);
   return fleet;
 }
 

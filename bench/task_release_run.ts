@@ -8,22 +8,17 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
-import {
-  ORPHAN_SETTLE_MS,
-  RECONCILE_CONCURRENCY,
-  RECONCILE_RETRY_MAX_MS,
-  RECONCILE_RETRY_MIN_MS,
-  RECONCILE_SLICE_MS,
-  STATUS_WRITE_INTERVAL_MS,
-} from "../contracts/limits.ts";
+import { RECONCILE_CONCURRENCY, STATUS_WRITE_INTERVAL_MS } from "../contracts/limits.ts";
+import { ORPHAN_SETTLE_MS } from "../contracts/limits_tasks.ts";
+import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { systemClock } from "../lib/deadline.ts";
+import { Informer, type RunnableInformer } from "../lib/informer.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/devices/group_source.ts";
 import type { FleetCache } from "../operator/devices/fleet_cache.ts";
+import { deviceSpecGroups } from "../operator/devices/group_source.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
-import { WorkQueue } from "../operator/runtime/work_queue.ts";
-import { EmbeddedStore } from "../fleet/stores/embedded.ts";
+import { PACING, WorkQueue } from "../operator/runtime/work_queue.ts";
 import { Tasks } from "../operator/tasks/tasks.ts";
 import { runSpec } from "../tests/fakes/task_samples.ts";
 import { startNatsServer } from "../tests/nats/nats_server.ts";
@@ -32,7 +27,6 @@ import { removeFleet, storedFleet } from "./task_fleet.ts";
 
 const WARM_UP_DEVICES = 1_000;
 const PROBE_MS = 5;
-const RETRY = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS };
 
 const size = Number(Deno.args[0]);
 if (!Number.isSafeInteger(size) || size < 1) throw new Error("usage: task_release_run.ts DEVICES");
@@ -46,6 +40,8 @@ const store = new EmbeddedStore(await bucket(BUCKETS.resources));
 /** Releases a run to a whole fleet. @returns ms from its plan to the last intent */
 async function release(fleet: FleetCache, name: string): Promise<number> {
   const ending = new AbortController();
+  const loops: (RunnableInformer | WorkQueue)[] = [];
+  const options = { ...PACING, clock: systemClock, log: silentLogger };
   const tasks = new Tasks({
     fleet,
     store,
@@ -54,22 +50,18 @@ async function release(fleet: FleetCache, name: string): Promise<number> {
     time: { nowMs: () => Date.now() },
     statusWriteIntervalMs: STATUS_WRITE_INTERVAL_MS,
     settleMs: ORPHAN_SETTLE_MS,
-    retry: RETRY,
-    clock: systemClock,
-    log: silentLogger,
-    queue: (_what, handle) =>
-      new WorkQueue({
-        handle,
-        onError: (_key, error) => {
-          throw error;
-        },
-        concurrency: RECONCILE_CONCURRENCY,
-        retry: RETRY,
-        sliceMs: RECONCILE_SLICE_MS,
-      }),
+    ...options,
+    inform: (source, handlers) => loops.push(new Informer(source, handlers, options)),
+    queue: (_what, handle) => {
+      const onError = (_key: string, error: unknown) => {
+        throw error;
+      };
+      const queue = new WorkQueue({ ...PACING, concurrency: RECONCILE_CONCURRENCY, handle, onError });
+      loops.push(queue);
+      return queue;
+    },
   });
-  const watching = tasks.informers.map((informer) => informer.run(ending.signal));
-  const running = tasks.run(ending.signal);
+  const running = loops.map((loop) => loop.run(ending.signal));
   const created = await store.create("TaskRun", { name, labels: {}, spec: runSpec() });
   if (!created.ok) throw new Error(`Cannot make run ${name}`);
   let startMs = NaN;
@@ -82,7 +74,8 @@ async function release(fleet: FleetCache, name: string): Promise<number> {
   }
   const tookMs = performance.now() - startMs;
   ending.abort();
-  await Promise.all([running, ...watching]);
+  await Promise.all(running);
+  await tasks.close();
   return tookMs;
 }
 

@@ -91,7 +91,7 @@ export const deviceStatus = object({
    * release's identity of what could not be fetched.
    */
   notRetried: optional(list(sha256Hex, NOT_RETRIED_MAX)),
-  /** Since when two machines have answered as this device, until a person confirms one. */
+  /** Since when two machines are reporting as this device, until a person confirms one. */
   sharedIdSince: optional(instant),
   conditions: optional(conditions),
   observedGeneration: optional(integer(0)),

@@ -1,28 +1,43 @@
 /**
- * Conditions of a resource, as Kubernetes has them: a condition keeps its time while its status stays.
+ * Kubernetes-style conditions of resources.
  *
  * @module
  */
 import { bounded } from "../contracts/formats.ts";
 import type { PlacementRule } from "../contracts/placement.ts";
 import type { Condition } from "../contracts/resource.ts";
+import { TASK_RUN_REASONS } from "../contracts/task_run.ts";
 
-/** A condition as a policy states it. */
-export interface ConditionInput {
-  readonly type: string;
-  readonly status: Condition["status"];
-  readonly reason: string;
-  readonly message: string;
-}
+/** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */
+export const CONDITION_REASONS = {
+  Accepted: ["Accepted", "MatchExpressionsUnsupported"],
+  Ready: ["AllCurrent", "AllReady", "NotAllCurrent", "NotAllReady", "Placing", "NoTargets"],
+  Progressing: ["Upgrading", "Waiting", "Pending", "Placing", "Paused", "NothingLeft"],
+  Degraded: ["DevicesFailed", "DevicesIneligible", "NoFailures"],
+  Complete: [...TASK_RUN_REASONS, "WaitingForUpdaters", "Releasing"],
+  Conflict: ["PriorityTie", "NoConflict"],
+  DocumentsReadable: ["Malformed"],
+  GroupsKnown: ["GroupSourceFailed"],
+  UniqueId: ["SharedId"],
+  /** Has no reasons of the operator's: it repeats the one in the heartbeat, which a newer agent may have added. */
+  UpgradeDeferred: [],
+  LoginInClear: ["NoTls"],
+} as const;
 
-/**
- * The next conditions: those that are stated now, in their order. Ones that are stated no more are gone.
- *
- * @param previous What was written last
- * @param stated What holds now
- * @param nowMs When, in ms since the epoch
- * @param generation Generation of the spec that was looked at
- */
+/** A key of {@link CONDITION_REASONS}. */
+export type ConditionType = keyof typeof CONDITION_REASONS;
+
+/** A condition before it is timestamped. Only a reason listed for its type compiles. */
+export type ConditionInput = {
+  [T in ConditionType]: {
+    readonly type: T;
+    readonly status: Condition["status"];
+    readonly reason: T extends "UpgradeDeferred" ? string : (typeof CONDITION_REASONS)[T][number];
+    readonly message: string;
+  };
+}[ConditionType];
+
+/** Replaces the conditions with the stated ones. Each keeps its transition time until its status changes. */
 export function nextConditions(
   previous: readonly Condition[] | undefined,
   stated: readonly ConditionInput[],
@@ -36,12 +51,7 @@ export function nextConditions(
   });
 }
 
-/**
- * The condition `Accepted`.
- *
- * @param rule Where the resource is placed
- * @param what What the resource is, for the message
- */
+/** Whether the operator supports a resource's selector. `what` names the kind in the message. */
 export function acceptedCondition(
   { targetSelector }: Pick<PlacementRule, "targetSelector">,
   what: string,

@@ -1,8 +1,8 @@
 /**
- * Whether a device lives, from the broker's receive times alone (DESIGN 3): a device's clock may say anything.
+ * Whether a device is alive, judged by the broker's receive times alone, because a device's clock cannot be trusted.
  *
- * Silence counts only while the operator watched the broker without a gap, so that an outage of NATS or of the operator
- * never makes a fleet look dead. Where that leaves a question open, the previous answer stays.
+ * Silence counts only while the operator has been connected without a gap, so an outage of NATS or the operator never
+ * makes a fleet look dead. When in doubt, the previous answer stays.
  *
  * @module
  */
@@ -11,7 +11,6 @@ import { HEARTBEAT_INTERVAL_MS, LIVENESS_OVERDUE_MS, STALE_AFTER_MS } from "../c
 
 /** Time bounds of liveness, in ms. */
 export interface LivenessBounds {
-  /** Pause between heartbeats. */
   readonly heartbeatIntervalMs: number;
   /** Silence after which a device is `Stale`. */
   readonly staleAfterMs: number;
@@ -22,17 +21,17 @@ export interface LivenessBounds {
 /** What liveness is judged by; every time is the broker's, in ms since the epoch. */
 export interface LivenessFacts {
   readonly nowMs: number;
-  /** Since when the operator has watched without a gap; null while it does not. */
+  /** Start of the operator's unbroken connection; null during an outage. */
   readonly watchedSinceMs: number | null;
-  /** Receipt of the newest heartbeat; null when the bucket has none. */
+  /** When the newest heartbeat arrived, if there is one. */
   readonly heartbeatAtMs: number | null;
-  /** Receipt of the upgrade status if its phase is not terminal; else null. */
+  /** When the upgrade status arrived, if its phase is not terminal. */
   readonly openPhaseAtMs: number | null;
-  /** What was written last. */
+  /** From the stored status. */
   readonly previous: { readonly liveness: Liveness; readonly sinceMs: number } | null;
 }
 
-/** The judgement. */
+/** A device's liveness, and since when it has applied. */
 export interface LivenessJudgement {
   readonly liveness: Liveness;
   readonly sinceMs: number;
@@ -40,12 +39,7 @@ export interface LivenessJudgement {
   readonly recheckAtMs: number | null;
 }
 
-/**
- * Judges the liveness of a device.
- *
- * @param facts What is known
- * @param bounds Time bounds
- */
+/** Judges the liveness of a device. */
 export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): LivenessJudgement {
   const { nowMs, watchedSinceMs, heartbeatAtMs, previous } = facts;
   const unchanged = previous ?? { liveness: "Unknown" as const, sinceMs: nowMs };
@@ -57,7 +51,7 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
     return { ...became("Unknown", nowMs, previous), recheckAtMs: null };
   }
   const silenceMs = nowMs - heartbeatAtMs;
-  // Who was silent needs a heartbeat that is news: two operators with slightly different clocks must not disagree.
+  // Hysteresis: a silent device needs a fresh heartbeat, so that operators with slightly different clocks agree.
   const silentBefore = previous?.liveness === "Stale" || previous?.liveness === "Lost";
   if (silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0)) {
     return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: heartbeatAtMs + bounds.staleAfterMs + 1 };
@@ -67,13 +61,10 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
 }
 
 /**
- * What a device's newest heartbeat says of its liveness where the operator, which judges within seconds, has not judged it: it does
- * not run, or cannot write.
+ * Corrects a stored liveness that the operator should have updated by now, because it is down or cannot write. Times
+ * are the broker's.
  *
- * @param judged What the operator wrote last
- * @param heartbeatAtMs Receipt of the newest heartbeat, in ms since the epoch
- * @param nowMs The present by the broker's clock
- * @returns undefined where the operator's word stands
+ * @returns undefined if the stored value still holds
  */
 export function overdueLiveness(judged: Liveness, heartbeatAtMs: number, nowMs: number): Liveness | undefined {
   const silenceMs = nowMs - heartbeatAtMs;
@@ -85,7 +76,7 @@ export function overdueLiveness(judged: Liveness, heartbeatAtMs: number, nowMs: 
 function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, staleAtMs: number): LivenessJudgement {
   const { nowMs, watchedSinceMs, openPhaseAtMs, previous } = facts;
   if (openPhaseAtMs === null) return { ...became("Stale", staleAtMs, previous), recheckAtMs: null };
-  // A phase that began before a gap in the watch may have gone on unseen: it gets the whole time again.
+  // A phase may have progressed unseen during an outage, so its timeout starts over.
   const lostAtMs = Math.max(openPhaseAtMs, watchedSinceMs ?? 0) + bounds.lostAfterMs;
   if (nowMs > lostAtMs || previous?.liveness === "Lost") {
     return { ...became("Lost", lostAtMs, previous), recheckAtMs: null };

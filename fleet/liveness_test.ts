@@ -19,7 +19,7 @@ Deno.test("a heartbeat makes a device online, since its receipt", () => {
   assertEquals(judge({ heartbeatAtMs: START - 5, previous: was("Unknown") }), ["Online", START - 5, START + 116]);
 });
 
-Deno.test("a device that stays online keeps its time, and is looked at when it would be stale", () => {
+Deno.test("a device that stays online keeps its time, and is reconciled when it would be stale", () => {
   assertEquals(judge({ heartbeatAtMs: START - 5, previous: was("Online") }), ["Online", 1, START + 116]);
 });
 

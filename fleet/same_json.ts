@@ -1,14 +1,6 @@
 /**
- * Whether two documents say the same. It is asked at every look at a device, so it makes no text of either.
- *
- * @module
- */
-
-/**
- * Compares two JSON values, whatever the order of their members; a member that is `undefined` is not there.
- *
- * @param a A JSON value
- * @param b Another
+ * Compares two JSON values, ignoring member order and `undefined` members. It runs on every reconcile, so it does not
+ * serialize them.
  */
 export function sameJson(a: unknown, b: unknown): boolean {
   if (a === b) return true;

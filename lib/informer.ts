@@ -127,24 +127,17 @@ export class Informer<E extends Entry = Entry> {
     const { cachedKeys, onCurrent, onDelete, onPut } = this.#handlers;
     const slice = new EventLoopSlice(this.#options.sliceMs ?? Infinity);
     const events = await this.#source.open(signal, () => this.#isCurrent = false);
-    let unlisted: KeySet | undefined;
-    let isFirst = true;
+    const vanished = new VanishedKeys(cachedKeys);
     for await (const event of events) {
       this.#backoff.reset();
-      // Not before the first event: opening can take as long as an outage, and the cache may grow meanwhile.
-      if (isFirst || event.kind === "restarted") {
-        isFirst = false;
-        this.#isCurrent = false;
-        unlisted = cachedKeys?.();
-      }
+      for (const key of vanished.after(event)) onDelete?.(key, "vanished");
       if (event.kind === "entry") {
         const { entry } = event;
-        unlisted?.delete(entry.key);
-        if (entry.deleted) onDelete?.(entry.key, "vanished" in entry ? "vanished" : "deleted");
+        if (entry.deleted) onDelete?.(entry.key, "deleted");
         else onPut(entry);
-      } else if (event.kind === "current") {
-        for (const key of unlisted ?? []) onDelete?.(key, "vanished");
-        unlisted = undefined;
+      } else if (event.kind === "restarted") {
+        this.#isCurrent = false;
+      } else {
         this.#isCurrent = this.#hasSynced = true;
         this.#log("debug", "watching");
         onCurrent?.();
@@ -163,3 +156,28 @@ export class Informer<E extends Entry = Entry> {
 
 /** An informer of any entry type, as seen by the code that starts it. */
 export type RunnableInformer = Pick<Informer, "run" | "synced">;
+
+const NONE: readonly string[] = [];
+
+/** Finds the cached keys that a listing omits. One instance serves one watch. */
+export class VanishedKeys {
+  readonly #cachedKeys: (() => KeySet) | undefined;
+  #unlisted: KeySet | undefined;
+  #isFirst = true;
+
+  constructor(cachedKeys: (() => KeySet) | undefined) {
+    this.#cachedKeys = cachedKeys;
+  }
+
+  /** Takes every event before the cache does. Returns keys only for the `current` that ends a listing. */
+  after(event: SourceEvent<Entry>): Iterable<string> {
+    // Not before the first event: opening can take as long as an outage, and the cache may grow meanwhile.
+    if (this.#isFirst || event.kind === "restarted") this.#unlisted = this.#cachedKeys?.();
+    this.#isFirst = false;
+    if (event.kind === "entry") this.#unlisted?.delete(event.entry.key);
+    if (event.kind !== "current") return NONE;
+    const vanished = this.#unlisted ?? NONE;
+    this.#unlisted = undefined;
+    return vanished;
+  }
+}

@@ -8,7 +8,7 @@ import { BUILD_VERSION } from "../contracts/build_info.ts";
 import type { FleetError } from "../contracts/errors.ts";
 import { usageError } from "../lib/program.ts";
 
-/** Where the configuration stands by default. */
+/** Used without `--config`. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";
 
 /** What `--help` prints. */
@@ -20,18 +20,18 @@ Usage:
 
 Options:
   --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH})
-  --observe      for after a restore of NATS from a backup: look before the fleet is changed; stop it with Ctrl-C
-  --version      print the version and the form of this program
+  --observe      preview changes, for example after restoring NATS from a backup; stop with Ctrl-C
+  --version      print the version and build type
   --help         print this text
 
 Exit codes:
-  0   stopped by a signal, everything that was begun is done
+  0   stopped by a signal, after finishing the work in progress
   1   refused; the message says why
-  64  the command line is wrong
-  70  a defect of this program
-  78  the configuration cannot be used
+  64  invalid command line
+  70  internal error
+  78  invalid configuration
 
-While NATS cannot be reached the operator waits and says so in its log; it never ends for that.
+If NATS is unreachable, the operator logs it and keeps retrying; it does not exit.
 
 Examples:
   fleet-operator --config operator.json
@@ -44,12 +44,7 @@ export type Invocation =
   | { readonly kind: "version" }
   | { readonly kind: "run"; readonly configPath: string; readonly observe: boolean };
 
-/**
- * Reads the command line.
- *
- * @param args Arguments after the program's name
- * @throws {FleetError} `E_USAGE`
- */
+/** Parses the arguments after the program name. @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): Invocation {
   let values;
   try {
@@ -67,7 +62,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   }
   if (values.help === true) return { kind: "help" };
   if (values.version === true) return { kind: "version" };
-  if (values.config === "") throw usage("Cannot use --config: it names no file");
+  if (values.config === "") throw usage("Cannot use --config: the file name is empty");
   return { kind: "run", configPath: values.config ?? DEFAULT_CONFIG_PATH, observe: values.observe ?? false };
 }
 

@@ -1,5 +1,5 @@
 /**
- * `operator.json`: the operator's configuration, strict and bounded, every error named at once (issue 3).
+ * `operator.json`: the operator's configuration, decoded strictly, with all errors reported at once.
  *
  * ```json
  * {
@@ -52,19 +52,19 @@ export const DEFAULT_BOUNDS = {
 
 const bounds = boundsDecoder(DEFAULT_BOUNDS);
 
-/** Times of the operator; a configuration may lower them, for tests and demos, and never raise them. */
+/** Timings, which tests and demos may lower but nobody may raise. */
 export type OperatorBounds = Required<Decoded<typeof bounds>>;
 
-/** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups` (DESIGN 3). */
+/** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups`. */
 export const GROUP_SOURCES = ["device-spec", "bucket"] as const;
 
 const operatorConfigShape = object({
   nats: natsSettings,
   /** Devices that the buckets are sized for. Default {@link FLEET_SIZE_DEFAULT}. */
   fleetSize: optional(integer(1, FLEET_SIZE_MAX)),
-  /** Copies of every bucket; more than 1 needs a cluster of as many servers. Default 1. */
+  /** Replicas of every bucket; the cluster needs at least as many servers. Default 1. */
   replicas: optional(oneOf([1, 3, 5])),
-  /** Where the groups come from that authorize devices. Default `device-spec`. */
+  /** Default `device-spec`. */
   groups: optional(object({ source: oneOf(GROUP_SOURCES) })),
   /** Lowest level that is logged. Default `info`. */
   logLevel: optional(oneOf(LOG_LEVELS)),
@@ -92,12 +92,7 @@ export const operatorConfig: Decoder<OperatorConfig> = refined(operatorConfigSha
   bounds: { ...DEFAULT_BOUNDS, ...value.bounds },
 }));
 
-/**
- * Loads a configuration, and looks at each secret that it names.
- *
- * @param path Path of `operator.json`
- * @throws {ConfigError} With every problem
- */
+/** Loads `operator.json` and checks the secret files it names. @throws {ConfigError} listing every problem */
 export async function loadConfig(path: string): Promise<OperatorConfig> {
   const config = await readConfig(path, operatorConfig);
   await requireSecrets(path, natsSecretFiles(config.nats));

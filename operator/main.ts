@@ -16,8 +16,8 @@ import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts"
 import { loadConfig, type OperatorConfig } from "./config.ts";
 import { runOperator } from "./run_operator.ts";
 
-/** Nobody waits for the operator: it may look for NATS for as long as it takes. */
-const FOR_EVER_MS = Number.MAX_SAFE_INTEGER;
+/** The operator keeps trying to connect for as long as it takes. */
+const FOREVER_MS = Number.MAX_SAFE_INTEGER;
 
 function busOptions({ bounds, nats }: OperatorConfig): BusOptions {
   return {
@@ -42,7 +42,7 @@ function print(text: string): void {
 
 async function connect(config: OperatorConfig, log: Logger, signal: AbortSignal): Promise<Bus & BusAdmin> {
   const bus = await connectBusWithin(busOptions(config), {
-    windowMs: FOR_EVER_MS,
+    windowMs: FOREVER_MS,
     signal,
     onAttempt: ({ error }) => {
       log.state("connect", "cannot connect to NATS yet", { step: error.step, error: errorText(error) }, "warn");
@@ -65,12 +65,12 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
   try {
     await runOperator({
       config,
-      ...(observe ? { observe: (line) => print(`${line}\n`) } : {}),
+      observe: observe ? (line) => print(`${line}\n`) : undefined,
       connect: (ending) => connect(config, log, ending),
       log,
     }, signal);
   } catch (error) {
-    // Stopped before it had reached NATS: an end like any other.
+    // Being stopped before NATS was reached is a normal exit.
     if (!signal.aborted || error !== signal.reason) throw error;
   }
   return EXIT_CODES.ok;

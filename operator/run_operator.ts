@@ -1,45 +1,35 @@
 /**
- * Runs the operator for as long as the program lives, over as many connections as that takes.
+ * Runs the operator, with a new connection whenever the client gives one up.
  *
  * @module
  */
-import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
+import { BUCKET_SPECS } from "../contracts/buckets.ts";
 import { BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../contracts/limits.ts";
-import { EmbeddedStore } from "../fleet/stores/embedded.ts";
+import { openStore } from "../fleet/stores/open_store.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import type { OperatorConfig } from "./config.ts";
-import {
-  type DeploymentWrites,
-  ObservedDeploymentWrites,
-  StoredDeploymentWrites,
-} from "./deployments/deployment_writes.ts";
-import { type FleetWrites, ObservedWrites, StoreWrites } from "./devices/fleet_writes.ts";
-import { observing } from "./runtime/observe.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./devices/group_source.ts";
 import { Operator } from "./operator.ts";
-import { BucketBinder } from "./runtime/bucket_binder.ts";
-import { Observer } from "./runtime/observer.ts";
+import { observing } from "./runtime/observe.ts";
+import { PACING } from "./runtime/work_queue.ts";
 
-/** What the program works with. */
+/** The program's dependencies and settings. */
 export interface RunOptions {
   readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "replicas">;
-  /** Tells what would be written instead of writing; absent to write. */
-  readonly observe?: (line: string) => void;
+  /** Turns on observe mode, and receives each write instead of NATS. */
+  readonly observe?: ((line: string) => void) | undefined;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
   readonly connect: (signal: AbortSignal) => Promise<Bus & BusAdmin>;
   readonly log: Logger;
 }
 
 /**
- * Runs until the signal aborts.
+ * Runs until the signal aborts and the work in progress has finished.
  *
- * @param options What it works with
- * @param signal Ends it; what was begun is done first
- * @throws {FleetError} what trying again does not change: a bucket whose configuration cannot be made right
+ * @throws {FleetError} `E_BUS_BUCKET_CONFLICT` if a bucket's configuration cannot be corrected
  */
 export async function runOperator(options: RunOptions, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
@@ -56,7 +46,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
       unlisten();
       await bus.close();
     }
-    if (!signal.aborted) options.log.warn("the connection to NATS was given up: connecting anew");
+    if (!signal.aborted) options.log.warn("the NATS connection was closed, opening a new one");
   }
 }
 
@@ -65,23 +55,12 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
   if (observe === undefined) {
     const ensure = () => bus.ensureBuckets(buckets.specs, fleetSize, replicas);
-    await persist("make the buckets", ensure, log, signal);
+    await untilDone("create the buckets", ensure, log, signal);
   }
-  const binder = new BucketBinder(bus);
-  const resources = await persist("open the resource store", () => binder.bucket(BUCKETS.resources), log, signal);
-  const store = new EmbeddedStore(resources);
-  const observer = observe === undefined ? null : new Observer(observe);
-  const writes: FleetWrites = observer === null
-    ? new StoreWrites(store, () => binder.bucket(BUCKETS.upgradeIntent))
-    : new ObservedWrites(observer);
-  const deploymentWrites: DeploymentWrites = observer === null
-    ? new StoredDeploymentWrites(store, (name) => binder.bucket(name))
-    : new ObservedDeploymentWrites(observer);
+  const store = await untilDone("open the resource store", () => openStore({ bus }), log, signal);
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe)),
     buckets,
-    writes,
-    deploymentWrites,
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,
@@ -98,15 +77,15 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
   log.info("operator stopped");
 }
 
-/** Does something that needs the broker, again and again until it is done. */
-async function persist<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
+/** Retries work that needs the broker. Rejects with the signal's reason if it aborts. */
+async function untilDone<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
   for (let failures = 0;; failures++) {
     try {
       return await work();
     } catch (error) {
       if (!isFleetError(error) || error.code === "E_BUS_BUCKET_CONFLICT") throw error;
       log.state(what, `cannot ${what} yet`, { code: error.code, error: errorText(error) }, "warn");
-      const pauseMs = backoffMs(failures, { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS });
+      const pauseMs = backoffMs(failures, PACING.retry);
       await systemClock.sleep(pauseMs, signal);
     }
   }

@@ -1,23 +1,55 @@
 /**
- * Counts of every deployment, kept up to date by what each device contributes: one document's change costs the same
- * whatever the fleet's size (DESIGN 1, promise 5).
+ * Counts each deployment's targets by state. Counts are incremental, so a document's change costs the same in any
+ * fleet.
  *
- * A device is a target while its entry stands in `desired-state`. What it reports is counted under the generation of that
- * entry, so that a changed spec needs no look at the targets: all that were told another generation are pending.
+ * A device is a target while it has an entry in `desired-state`, and is counted under that entry's generation. A
+ * changed spec therefore needs no recount: all targets on another generation are pending.
  *
  * @module
  */
 import type { DeploymentPhase } from "../../contracts/fleet_deployment.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 
-/** What a device says of a deployment. */
+/** States of a target; each target is in exactly one. */
+export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
+/** One of {@link DEPLOYMENT_TARGET_STATES}. */
+export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
+
+/** The parts of a device's report that decide its state. */
+export interface ReportFacts {
+  /** Absent if the device cannot read its entry. */
+  readonly generation?: number;
+  readonly phase: DeploymentPhase;
+}
+
+/**
+ * The state that a target is counted in. It depends only on two stored documents, so every operator counts alike, and
+ * fleetctl lists exactly the devices behind a count.
+ *
+ * @param wanted The deployment's generation
+ * @param assigned The generation in the device's entry; null if the entry is malformed
+ */
+export function deploymentTargetState(
+  wanted: number,
+  assigned: number | null,
+  report: ReportFacts | null,
+): DeploymentTargetState {
+  if (assigned !== wanted || report === null || report.generation !== assigned) {
+    // A device that cannot read its entry reports no generation, and runs none of it.
+    const isRefused = assigned === wanted && report?.phase === "failed" && report.generation === undefined;
+    return isRefused ? "failed" : "pending";
+  }
+  return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
+}
+
+/** A device's report on a deployment. */
 export interface ReportedState extends ReportFacts {
   readonly error?: string;
-  /** Receipt at the broker, in ms since the epoch. */
+  /** When the broker received it. */
   readonly receivedAtMs: number;
 }
 
-/** What a device adds to a deployment: that it was told a generation, and what it says of it. */
+/** What one device adds to a deployment's counts. */
 export interface Contribution {
   /** Generation of the entry; 0 for an entry that cannot be read. */
   readonly generation: number;
@@ -36,18 +68,10 @@ interface Tally {
 
 /** Counts of every deployment. */
 export class DeploymentCounts {
-  /** By the deployment's UID, and the generation that its targets were told. */
+  /** By deployment UID, then by the generation of the entries. */
   readonly #tallies = new Map<string, Map<number, Tally>>();
 
-  /**
-   * Takes what a device adds to a deployment in place of what it added before.
-   *
-   * @param uid UID of the deployment
-   * @param deviceId The device
-   * @param before What it added; undefined for nothing
-   * @param after What it adds
-   * @returns whether any figure may have changed
-   */
+  /** Replaces a device's contribution; undefined means none. @returns whether any count may have changed */
   move(uid: string, deviceId: string, before: Contribution | undefined, after: Contribution | undefined): boolean {
     if (sameContribution(before, after)) return false;
     if (before !== undefined) this.#count(uid, deviceId, before, -1);
@@ -55,12 +79,7 @@ export class DeploymentCounts {
     return true;
   }
 
-  /**
-   * Counts of a deployment.
-   *
-   * @param uid Its UID
-   * @param generation Generation that its targets shall run
-   */
+  /** @param generation The generation that the targets should run */
   countsOf(uid: string, generation: number): DeploymentFigures {
     const tallies = this.#tallies.get(uid);
     let targets = 0;
@@ -98,36 +117,4 @@ function sameContribution(a: Contribution | undefined, b: Contribution | undefin
   if (a.generation !== b.generation || (a.report === null) !== (b.report === null)) return false;
   const [left, right] = [a.report, b.report];
   return left?.generation === right?.generation && left?.phase === right?.phase && left?.error === right?.error;
-}
-
-/** States of a target; each target is in exactly one. */
-export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
-/** One of {@link DEPLOYMENT_TARGET_STATES}. */
-export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
-
-/** What of a deployment status counts here. */
-export interface ReportFacts {
-  /** Generation that the device speaks of; absent where it cannot read its entry. */
-  readonly generation?: number;
-  readonly phase: DeploymentPhase;
-}
-
-/**
- * The state of a target.
- *
- * @param wanted Generation that the device shall run
- * @param told Generation of its entry; null while the entry cannot be read
- * @param report What the device says last, or null
- */
-export function deploymentTargetState(
-  wanted: number,
-  told: number | null,
-  report: ReportFacts | null,
-): DeploymentTargetState {
-  if (told !== wanted || report === null || report.generation !== told) {
-    // A device that cannot read what it was told has no generation to name, and runs nothing of it.
-    const isRefused = told === wanted && report?.phase === "failed" && report.generation === undefined;
-    return isRefused ? "failed" : "pending";
-  }
-  return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
 }

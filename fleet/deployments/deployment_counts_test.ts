@@ -7,7 +7,7 @@ function report(changes: Partial<ReportedState> = {}): ReportedState {
   return { generation: 1, phase: "ready", receivedAtMs: 1_000, ...changes };
 }
 
-Deno.test("a target is ready or failed only by a report of the generation that it was told and shall run", () => {
+Deno.test("a target is ready or failed only by a report of the generation that it was assigned and shall run", () => {
   const state = (told: number | null, said: ReportedState | null) => deploymentTargetState(2, told, said);
   assertEquals(state(2, report({ generation: 2 })), "ready");
   assertEquals(state(2, report({ generation: 2, phase: "failed" })), "failed");
@@ -50,7 +50,7 @@ Deno.test("the same again changes no figure", () => {
   assertEquals(counts.move("u", "d1", undefined, undefined), false);
 });
 
-Deno.test("whatever devices are told and say, the figures are those of a count anew", () => {
+Deno.test("whatever devices are assigned and say, the figures are those of a full recount", () => {
   const seed = Math.floor(Math.random() * 2 ** 31);
   const random = seededRandom(seed);
   const pick = (below: number) => Math.floor(random() * below);

@@ -1,13 +1,12 @@
 /**
- * Whether a device gets a new attempt, and where it stands with the release that decides for it (DESIGN 3; `Fleet agent
- * upgrades`, Intent). A pure chain of ordered checks; the first that applies names the reason.
+ * Which release a device should run, and whether it gets a new attempt. Pure, and shared by the operator and fleetctl's
+ * preview. The checks are ordered; the first that applies gives the reason.
  *
- * The question is not what the device runs but where it is *heading*: an intent that it has not finished yet will
- * change it. So an intent for a release that decides no more is replaced even while the device still reports the
- * desired version or works on the old attempt: the agent keeps only the newest intent and reads it when its transaction
- * ends, and a release that was taken back must not reach devices that come online later. Where nothing takes its place
- * (no release decides, the one that does is paused, or has nothing for the device) such an intent is withdrawn, unless the
- * device has taken it already or a person wrote it by hand.
+ * What matters is where the device is *heading*, not what it runs. An intent for a superseded release is replaced even
+ * if the device still reports the desired version or is busy with the old attempt: the agent reads the newest intent
+ * when its transaction ends, and a withdrawn release must not reach devices that come online later. If nothing replaces
+ * such an intent (no release applies, it is paused, or it has no artifact), the intent is withdrawn, unless the device
+ * has already picked it up or a person wrote it by hand.
  *
  * @module
  */
@@ -24,260 +23,18 @@ import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
 import { DEVICE_INFO_SETTLE_MS, NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
 
-/** Where a device stands with its desired release; stands in the device's status as `desiredReason`. */
-export const DESIRED_REASONS = [
-  /** No release decides: the device is in no group. */
-  "NoGroups",
-  /** No release decides: none places the device. */
-  "NoRelease",
-  /** No release decides: several of the same priority would. */
-  "Conflict",
-  /** The release that decided cannot be read; until it can, or is deleted, nothing takes over. */
-  "ReleaseUnreadable",
-  /** Root must repair the device first. */
-  "Quarantined",
-  /** Two machines answer as the device: a person must say which one it is. */
-  "SharedId",
-  /** It runs the version. */
-  "UpToDate",
-  /** An attempt is written and the device has not taken it yet. */
-  "Pending",
-  /** An attempt of it is under way. */
-  "Upgrading",
-  /** Its identity failed before the switch and is not tried again. */
-  "Failed",
-  /** Its identity was started and rolled back, and is not tried again. */
-  "RolledBack",
-  /** Nothing readable is known of the device. */
-  "NoDeviceInfo",
-  /** The device runs from a work tree, which takes no upgrade. */
-  "SourceForm",
-  /** So many of the present releases have failed on the device that it gets nothing new. */
-  "TooManyFailures",
-  /** No artifact for the device's architecture and form. */
-  "NoArtifact",
-  /** The device cannot reach its updater. */
-  "UpdaterUnavailable",
-  /** The updater cannot fetch from the artifact's kind of URL. */
-  "UpdaterTooOld",
-  /** The release is paused. */
-  "Paused",
-] as const;
-/** One of {@link DESIRED_REASONS}. */
-export type DesiredReason = (typeof DESIRED_REASONS)[number];
-
-/** What of a device info counts here. */
-export interface InfoFacts {
-  readonly agentVersion: string;
-  readonly arch: "x86_64" | "aarch64";
-  readonly form: "compiled" | "script" | "source";
-  /** Absent while the agent cannot reach its updater. */
-  readonly updater?: { readonly version: string; readonly capabilities: readonly string[] };
-  /** Receipt at the broker, in ms. */
-  readonly receivedAtMs: number;
-}
-
-/** The intent key of a device; every write of it is a compare-and-set on `revision`. */
-export interface IntentFacts {
-  readonly revision: number;
-  /** What it says; null when it cannot be read. */
-  readonly attempt: {
-    readonly attemptId: string;
-    readonly targetVersion: string;
-    readonly artifactSha256: string;
-    readonly releaseIdentity?: string;
-    readonly releaseRevision?: number;
-  } | null;
-}
-
-/** What of an upgrade status counts here. */
-export interface UpgradeFacts {
-  readonly attemptId?: string;
-  readonly rejectedRevision?: number;
-  readonly targetVersion?: string;
-  readonly artifactSha256?: string;
-  readonly releaseIdentity?: string;
-  readonly phase: UpgradePhase;
-  /** Whether the candidate was started and taken back. */
-  readonly rolledBack: boolean;
-  /** Receipt at the broker, in ms. */
-  readonly receivedAtMs: number;
-}
-
-/** Everything that a decision looks at. */
-export interface AttemptFacts {
-  readonly deviceId: string;
-  readonly nowMs: number;
-  readonly info: InfoFacts | null;
-  readonly intent: IntentFacts | null;
-  readonly upgrade: UpgradeFacts | null;
-  /** What has failed, see {@link nextFailures}. */
-  readonly notRetried: readonly string[];
-  readonly quarantined: boolean;
-  readonly hasSharedId: boolean;
-  readonly desired: DesiredRelease;
-}
-
-/** An attempt without the UUID that its writer makes. */
-export interface AttemptContent {
-  readonly deviceId: string;
-  readonly targetVersion: string;
-  readonly arch: InfoFacts["arch"];
-  readonly artifact: { readonly url: string; readonly maxBytes: number; readonly sha256: string };
-  readonly releaseIdentity: string;
-  readonly releaseRevision: number;
-}
-
-/** The decision. */
-export interface AttemptDecision {
-  readonly reason: DesiredReason;
-  /** The attempt to write over the intent that was looked at; null when there is nothing to write. */
-  readonly write: AttemptContent | null;
-  /** Whether to delete the intent that was looked at: the device has not taken it, and is not to take it any more. */
-  readonly withdraw: boolean;
-  /** When to decide again without an event, in the broker's time. */
-  readonly recheckAtMs: number | null;
-}
-
-/**
- * Decides for one device.
- *
- * @param facts What is known of it
- */
-export function decideAttempt(facts: AttemptFacts): AttemptDecision {
-  const { desired, info } = facts;
-  if (desired.kind === "none") return { ...say(desired.reason), withdraw: isUntaken(facts) };
-  // Both are for a person to settle; until then nothing is changed.
-  if (desired.kind === "tie") return say("Conflict");
-  if (desired.kind === "unreadable") return say("ReleaseUnreadable");
-  if (facts.quarantined || facts.upgrade?.phase === "rollback-failed") return say("Quarantined");
-  if (facts.hasSharedId) return { ...say("SharedId"), withdraw: isUntaken(facts) };
-  if (info === null) return say("NoDeviceInfo");
-  const { artifact, identity, candidate } = releaseTarget(desired.release, info.arch, info.form) ?? {};
-  const target: Target = { spec: desired.release.spec, artifact, identity, candidate };
-  const kept = decideUnderWay(facts, info, target);
-  if (kept !== null) return kept;
-  const decision = decideSettled(facts, info, target) ?? decideGates(facts, info, target);
-  return decision.write === null ? { ...decision, withdraw: isUntaken(facts) && !isCarried(facts, target) } : decision;
-}
-
-interface Target {
-  readonly spec: AgentReleaseSpec;
-  readonly artifact: ReleaseArtifact | undefined;
-  readonly identity: string | undefined;
-  readonly candidate: string | undefined;
-}
-
-function say(reason: DesiredReason, recheckAtMs: number | null = null): AttemptDecision {
-  return { reason, write: null, withdraw: false, recheckAtMs };
-}
-
-/** Whether the status speaks of the intent. */
-function answers(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
-  if (upgrade === null) return false;
-  return upgrade.attemptId === undefined
-    ? upgrade.rejectedRevision === intent.revision
-    : upgrade.attemptId === intent.attempt?.attemptId;
-}
-
-/** Whether an intent carries the desired release; one that was written by hand may have no identity. */
-function carries(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact, identity }: Target): boolean {
-  if (attempt.releaseIdentity !== undefined) return attempt.releaseIdentity === identity;
-  return attempt.targetVersion === spec.version && attempt.artifactSha256 === artifact?.sha256;
-}
-
-/** Whether a status speaks of the target's version and bytes, wherever they came from. */
-function isOfSameBytes(upgrade: UpgradeFacts, { spec, artifact }: Target): boolean {
-  return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
-}
-
-function isCarried({ intent }: AttemptFacts, target: Target): boolean {
-  return intent !== null && intent.attempt !== null && carries(intent.attempt, target);
-}
-
-/** Whether an operator wrote the intent and the device has not taken it; one without an identity is a person's. */
-function isUntaken({ intent, upgrade }: AttemptFacts): boolean {
-  return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answers(upgrade, intent);
-}
-
-/** An intent that waits or runs: kept when it carries the desired release, else left to be replaced or withdrawn. */
-function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
-  const { intent, upgrade } = facts;
-  const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
-  if (intent !== null && isCarried(facts, target)) {
-    if (answers(upgrade, intent)) return running ? say("Upgrading") : null;
-    // Not taken yet, and nothing else runs: what the device reports is what it is.
-    if (!running && info.agentVersion === target.spec.version) return say("UpToDate");
-    // A pause holds what has not begun.
-    return target.spec.paused && isUntaken(facts) ? { ...say("Paused"), withdraw: true } : say("Pending");
-  }
-  // Only the URL is another one: the attempt that runs may be the last that it takes.
-  const sameRevision = intent !== null && intent.attempt?.releaseRevision === target.spec.revision;
-  if (running && sameRevision && answers(upgrade, intent) && isOfSameBytes(upgrade, target)) return say("Upgrading");
-  // Somebody removed the intent of the attempt that runs; it ends all the same.
-  const orphan = running && intent === null && upgrade.releaseIdentity === target.identity;
-  return orphan && target.identity !== undefined ? say("Upgrading") : null;
-}
-
-/** A device that no unfinished attempt will change: what it reports counts. */
-function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): AttemptDecision | null {
-  const { intent, upgrade } = facts;
-  const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
-  // An unreadable intent changes nothing on the device, which refuses it; it is replaced when there is something to say.
-  const waiting = intent !== null && intent.attempt !== null && !answers(upgrade, intent);
-  if (running || waiting) return null;
-  if (info.agentVersion === spec.version) return say("UpToDate");
-  if (upgrade?.phase !== "complete" || upgrade.targetVersion !== spec.version) return null;
-  // Reflashed, unless the info of the version that has just completed is still on its way.
-  const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
-  const late = info.receivedAtMs < upgrade.receivedAtMs && facts.nowMs < settlesAtMs;
-  return late ? say("Upgrading", settlesAtMs) : null;
-}
-
-/** The device must change: what keeps it from an attempt, if anything does. */
-function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision {
-  const { spec, artifact, identity, candidate } = target;
-  if (info.form === "source") return say("SourceForm");
-  if (artifact === undefined || identity === undefined || candidate === undefined) return say("NoArtifact");
-  const { intent, upgrade } = facts;
-  const carried = intent !== null && answers(upgrade, intent) && isCarried(facts, target);
-  const isKnown = facts.notRetried.includes(identity) || facts.notRetried.includes(candidate);
-  const isLatest = carried || upgrade?.releaseIdentity === identity;
-  if (upgrade?.phase === "failed" && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
-    return say(upgrade.rolledBack ? "RolledBack" : "Failed");
-  }
-  if (isKnown) return say("Failed");
-  if (facts.notRetried.length >= NOT_RETRIED_MAX) return say("TooManyFailures");
-  if (info.updater === undefined) return say("UpdaterUnavailable");
-  const needed = artifact.url.startsWith("oci:") ? CAPABILITY_OCI : CAPABILITY_HTTPS;
-  if (!info.updater.capabilities.includes(needed)) return say("UpdaterTooOld");
-  if (spec.paused) return say("Paused");
-  const { url, maxBytes, sha256 } = artifact;
-  const write: AttemptContent = {
-    deviceId: facts.deviceId,
-    targetVersion: spec.version,
-    arch: info.arch,
-    artifact: { url, maxBytes, sha256 },
-    releaseIdentity: identity,
-    releaseRevision: spec.revision,
-  };
-  return { reason: "Pending", write, withdraw: false, recheckAtMs: null };
-}
-
-/** Which release decides for a device, or why none does. */
+/** The release that a device should run, or why there is none. */
 export type DesiredRelease =
   | { readonly kind: "release"; readonly release: AgentRelease }
   /** Names in order, at most {@link TIED_RELEASES_MAX} of them. */
   | { readonly kind: "tie"; readonly names: readonly string[]; readonly priority: number }
-  /** The release that decided stands in the store and cannot be read. */
+  /** The device's release exists but cannot be read. */
   | { readonly kind: "unreadable"; readonly name: string }
   | { readonly kind: "none"; readonly reason: "NoGroups" | "NoRelease" };
 
 /**
- * Selects the release that decides for a device. Costs one look at each release.
- *
- * @param releases All releases, in any order
- * @param subject The device's groups and labels
+ * Selects the highest-priority release that places the device. A tie selects none. Paused releases compete too, so
+ * pausing one never hands its devices to another.
  */
 export function selectRelease(
   releases: Iterable<AgentRelease>,
@@ -299,7 +56,7 @@ export function selectRelease(
   return { kind: "tie", names: tied.sort().slice(0, TIED_RELEASES_MAX), priority: best.spec.priority };
 }
 
-/** The artifact that a device takes, and the identity that it gives the release there. */
+/** The artifact for a device, and the release's identity with that artifact. */
 export interface ReleaseTarget {
   readonly artifact: ReleaseArtifact;
   readonly identity: string;
@@ -310,13 +67,7 @@ export interface ReleaseTarget {
 /** One digest per spec and artifact, not one per device: a spec never changes once it is read. */
 const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
 
-/**
- * The target of a release, or undefined when it has no artifact for the device.
- *
- * @param release The release
- * @param arch Architecture that the device reports
- * @param form Form that the device reports
- */
+/** Undefined if the release has no artifact for this architecture and build type. */
 export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
   const { version, revision, artifacts } = spec;
   const artifact = matchArtifact(artifacts, arch, form);
@@ -333,4 +84,239 @@ export function releaseTarget({ spec }: AgentRelease, arch: string, form: string
     targets.set(artifact, target);
   }
   return target;
+}
+
+/** The values of `desiredReason` in a device's status. */
+export const DESIRED_REASONS = [
+  /** The device is in no group. */
+  "NoGroups",
+  /** No release places the device. */
+  "NoRelease",
+  /** Several releases tie for the highest priority. */
+  "Conflict",
+  /** No other release takes over until this one is fixed or deleted. */
+  "ReleaseUnreadable",
+  /** Root must repair the device first. */
+  "Quarantined",
+  /** Two machines use this id; a person must confirm the device. */
+  "SharedId",
+  /** It runs the version. */
+  "UpToDate",
+  /** The device has not picked up its attempt yet. */
+  "Pending",
+  /** An attempt is in progress. */
+  "Upgrading",
+  /** The release failed before the switch and is not retried. */
+  "Failed",
+  /** The release was started and rolled back, and is not retried. */
+  "RolledBack",
+  /** The device info is missing or malformed. */
+  "NoDeviceInfo",
+  /** The agent runs from source, which cannot be upgraded. */
+  "SourceForm",
+  /** So many existing releases have failed on the device that it gets no new ones. */
+  "TooManyFailures",
+  /** No artifact for the device's architecture and build type. */
+  "NoArtifact",
+  /** The device cannot reach its updater. */
+  "UpdaterUnavailable",
+  /** The updater cannot fetch from the artifact's kind of URL. */
+  "UpdaterTooOld",
+  /** The release is paused. */
+  "Paused",
+] as const;
+/** One of {@link DESIRED_REASONS}. */
+export type DesiredReason = (typeof DESIRED_REASONS)[number];
+
+/** The parts of a device info that the decision needs. */
+export interface InfoFacts {
+  readonly agentVersion: string;
+  readonly arch: "x86_64" | "aarch64";
+  readonly form: "compiled" | "script" | "source";
+  /** Absent while the agent cannot reach its updater. */
+  readonly updater?: { readonly version: string; readonly capabilities: readonly string[] };
+  readonly receivedAtMs: number;
+}
+
+/** The intent key of a device; every write of it is a compare-and-set on `revision`. */
+export interface IntentFacts {
+  readonly revision: number;
+  /** Null if it is malformed. */
+  readonly attempt: {
+    readonly attemptId: string;
+    readonly targetVersion: string;
+    readonly artifactSha256: string;
+    readonly releaseIdentity?: string;
+    readonly releaseRevision?: number;
+  } | null;
+}
+
+/** The parts of an upgrade status that the decision needs. */
+export interface UpgradeFacts {
+  readonly attemptId?: string;
+  readonly rejectedRevision?: number;
+  readonly targetVersion?: string;
+  readonly artifactSha256?: string;
+  readonly releaseIdentity?: string;
+  readonly phase: UpgradePhase;
+  readonly rolledBack: boolean;
+  readonly receivedAtMs: number;
+}
+
+/** The inputs of a decision. Times are the broker's. */
+export interface AttemptFacts {
+  readonly deviceId: string;
+  readonly nowMs: number;
+  readonly info: InfoFacts | null;
+  readonly intent: IntentFacts | null;
+  readonly upgrade: UpgradeFacts | null;
+  /** Identities that have failed on this device. */
+  readonly notRetried: readonly string[];
+  readonly quarantined: boolean;
+  readonly hasSharedId: boolean;
+  readonly desired: DesiredRelease;
+}
+
+/** An attempt, before its writer assigns a UUID. */
+export interface AttemptContent {
+  readonly deviceId: string;
+  readonly targetVersion: string;
+  readonly arch: InfoFacts["arch"];
+  readonly artifact: { readonly url: string; readonly maxBytes: number; readonly sha256: string };
+  readonly releaseIdentity: string;
+  readonly releaseRevision: number;
+}
+
+/** What to do with a device's intent, and why. */
+export interface AttemptDecision {
+  readonly reason: DesiredReason;
+  /** The attempt that replaces the intent, if any. */
+  readonly write: AttemptContent | null;
+  /** Whether to delete an obsolete intent that the device has not picked up. */
+  readonly withdraw: boolean;
+  /** When to decide again without an event, in the broker's time. */
+  readonly recheckAtMs: number | null;
+}
+
+/** Decides for one device. */
+export function decideAttempt(facts: AttemptFacts): AttemptDecision {
+  const { desired, info } = facts;
+  if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isUntaken(facts) };
+  // A person must resolve these two; until then nothing changes.
+  if (desired.kind === "tie") return noWrite("Conflict");
+  if (desired.kind === "unreadable") return noWrite("ReleaseUnreadable");
+  if (facts.quarantined || facts.upgrade?.phase === "rollback-failed") return noWrite("Quarantined");
+  if (facts.hasSharedId) return { ...noWrite("SharedId"), withdraw: isUntaken(facts) };
+  if (info === null) return noWrite("NoDeviceInfo");
+  const { artifact, identity, candidate } = releaseTarget(desired.release, info.arch, info.form) ?? {};
+  const target: Target = { spec: desired.release.spec, artifact, identity, candidate };
+  const kept = decideUnderWay(facts, info, target);
+  if (kept !== null) return kept;
+  const decision = decideSettled(facts, info, target) ?? decideGates(facts, info, target);
+  return decision.write === null ? { ...decision, withdraw: isUntaken(facts) && !isCarried(facts, target) } : decision;
+}
+
+interface Target {
+  readonly spec: AgentReleaseSpec;
+  readonly artifact: ReleaseArtifact | undefined;
+  readonly identity: string | undefined;
+  readonly candidate: string | undefined;
+}
+
+function noWrite(reason: DesiredReason, recheckAtMs: number | null = null): AttemptDecision {
+  return { reason, write: null, withdraw: false, recheckAtMs };
+}
+
+/** Whether the status refers to this intent. */
+function answers(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
+  if (upgrade === null) return false;
+  return upgrade.attemptId === undefined
+    ? upgrade.rejectedRevision === intent.revision
+    : upgrade.attemptId === intent.attempt?.attemptId;
+}
+
+/** Whether an intent carries the desired release; one that was written by hand may have no identity. */
+function carries(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact, identity }: Target): boolean {
+  if (attempt.releaseIdentity !== undefined) return attempt.releaseIdentity === identity;
+  return attempt.targetVersion === spec.version && attempt.artifactSha256 === artifact?.sha256;
+}
+
+/** Whether a status refers to the target's version and bytes, whatever their URL. */
+function isOfSameBytes(upgrade: UpgradeFacts, { spec, artifact }: Target): boolean {
+  return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
+}
+
+function isCarried({ intent }: AttemptFacts, target: Target): boolean {
+  return intent !== null && intent.attempt !== null && carries(intent.attempt, target);
+}
+
+/** Whether an operator's intent has not been picked up. An intent without an identity was written by hand. */
+function isUntaken({ intent, upgrade }: AttemptFacts): boolean {
+  return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answers(upgrade, intent);
+}
+
+/** Keeps a pending or running intent that carries the desired release. Null leaves it to the later checks. */
+function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
+  const { intent, upgrade } = facts;
+  const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
+  if (intent !== null && isCarried(facts, target)) {
+    if (answers(upgrade, intent)) return running ? noWrite("Upgrading") : null;
+    // Not picked up yet and nothing else is running, so the reported version is final.
+    if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
+    // Pausing stops only attempts that have not started.
+    return target.spec.paused && isUntaken(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
+  }
+  // Only the URL differs, so the running attempt may be all the device needs.
+  const sameRevision = intent !== null && intent.attempt?.releaseRevision === target.spec.revision;
+  if (running && sameRevision && answers(upgrade, intent) && isOfSameBytes(upgrade, target)) {
+    return noWrite("Upgrading");
+  }
+  // Somebody deleted the intent of the running attempt, which will finish anyway.
+  const orphan = running && intent === null && upgrade.releaseIdentity === target.identity;
+  return orphan && target.identity !== undefined ? noWrite("Upgrading") : null;
+}
+
+/** With no attempt pending or running, the reported version counts. */
+function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): AttemptDecision | null {
+  const { intent, upgrade } = facts;
+  const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
+  // The device refuses a malformed intent, so it can stay until there is an attempt to write.
+  const waiting = intent !== null && intent.attempt !== null && !answers(upgrade, intent);
+  if (running || waiting) return null;
+  if (info.agentVersion === spec.version) return noWrite("UpToDate");
+  if (upgrade?.phase !== "complete" || upgrade.targetVersion !== spec.version) return null;
+  // Reflashed, unless the info of the version that has just completed is still on its way.
+  const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
+  const late = info.receivedAtMs < upgrade.receivedAtMs && facts.nowMs < settlesAtMs;
+  return late ? noWrite("Upgrading", settlesAtMs) : null;
+}
+
+/** The device needs an upgrade: write an attempt unless something prevents it. */
+function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision {
+  const { spec, artifact, identity, candidate } = target;
+  if (info.form === "source") return noWrite("SourceForm");
+  if (artifact === undefined || identity === undefined || candidate === undefined) return noWrite("NoArtifact");
+  const { intent, upgrade } = facts;
+  const carried = intent !== null && answers(upgrade, intent) && isCarried(facts, target);
+  const isKnown = facts.notRetried.includes(identity) || facts.notRetried.includes(candidate);
+  const isLatest = carried || upgrade?.releaseIdentity === identity;
+  if (upgrade?.phase === "failed" && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
+    return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
+  }
+  if (isKnown) return noWrite("Failed");
+  if (facts.notRetried.length >= NOT_RETRIED_MAX) return noWrite("TooManyFailures");
+  if (info.updater === undefined) return noWrite("UpdaterUnavailable");
+  const needed = artifact.url.startsWith("oci:") ? CAPABILITY_OCI : CAPABILITY_HTTPS;
+  if (!info.updater.capabilities.includes(needed)) return noWrite("UpdaterTooOld");
+  if (spec.paused) return noWrite("Paused");
+  const { url, maxBytes, sha256 } = artifact;
+  const write: AttemptContent = {
+    deviceId: facts.deviceId,
+    targetVersion: spec.version,
+    arch: info.arch,
+    artifact: { url, maxBytes, sha256 },
+    releaseIdentity: identity,
+    releaseRevision: spec.revision,
+  };
+  return { reason: "Pending", write, withdraw: false, recheckAtMs: null };
 }

@@ -1,12 +1,61 @@
 /**
- * Counts of every release, kept up to date by what each device contributes: one device's change costs the same
- * whatever the fleet's size (DESIGN 1, promise 5).
+ * Counts each release's targets by state. Counts are incremental, so a device's change costs the same in any fleet.
  *
  * @module
  */
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
+
+/** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
+export const TARGET_STATES = [
+  "current",
+  "upgrading",
+  "failed",
+  "rolledBack",
+  "quarantined",
+  "lost",
+  "ineligible",
+  "pending",
+] as const;
+/** One of {@link TARGET_STATES}. */
+export type TargetState = (typeof TARGET_STATES)[number];
+
+const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
+  NoGroups: "pending",
+  NoRelease: "pending",
+  Conflict: "pending",
+  ReleaseUnreadable: "pending",
+  Quarantined: "quarantined",
+  SharedId: "pending",
+  UpToDate: "current",
+  Pending: "pending",
+  Upgrading: "upgrading",
+  Failed: "failed",
+  RolledBack: "rolledBack",
+  TooManyFailures: "failed",
+  NoDeviceInfo: "pending",
+  SourceForm: "ineligible",
+  NoArtifact: "ineligible",
+  UpdaterUnavailable: "ineligible",
+  UpdaterTooOld: "ineligible",
+  Paused: "pending",
+};
+
+type TargetFacts = Pick<DeviceStatus, "desiredRelease" | "desiredReason" | "quarantined" | "liveness">;
+
+/**
+ * The state that a device is counted in, or undefined if it has no release. It depends on the status alone, so every
+ * operator counts alike, and fleetctl lists exactly the devices behind a count.
+ */
+export function targetState(status: TargetFacts): TargetState | undefined {
+  if (status.desiredRelease === undefined) return undefined;
+  if (status.quarantined) return "quarantined";
+  if (status.liveness === "Lost") return "lost";
+  const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
+  // A reason from a newer operator: the device is still a target.
+  return reason === undefined ? "pending" : STATE_OF_REASON[reason];
+}
 
 /** Counts of one release. */
 export type TargetCounts = Readonly<Record<TargetState, number>> & { readonly targets: number };
@@ -36,13 +85,7 @@ export class ReleaseCounts {
   readonly #contributions = new Map<string, Contribution>();
   readonly #tallies = new Map<string, Tally>();
 
-  /**
-   * Takes a device's status in place of its last one.
-   *
-   * @param deviceId The device
-   * @param status Its status; undefined when it has none or is gone
-   * @returns the releases whose figures have changed
-   */
+  /** Replaces a device's status; undefined removes it. @returns the releases whose counts changed */
   set(deviceId: string, status: DeviceStatus | undefined): string[] {
     const before = this.#contributions.get(deviceId);
     const after = status === undefined ? undefined : contributionOf(status);
@@ -57,7 +100,6 @@ export class ReleaseCounts {
     return [...changed];
   }
 
-  /** Counts of a release. */
   countsOf(release: string): TargetCounts {
     const tally = this.#tallies.get(release);
     return tally === undefined ? { ...zeroes(), targets: 0 } : { ...tally.counts, targets: tally.targets };
@@ -68,7 +110,6 @@ export class ReleaseCounts {
     return this.#tallies.get(release)?.ties ?? 0;
   }
 
-  /** The latest error among a release's targets, the same for whoever asks. */
   latestErrorOf(release: string): LatestError | null {
     return this.#tallies.get(release)?.errors.latest ?? null;
   }
@@ -123,56 +164,4 @@ function sameContribution(a: Contribution | undefined, b: Contribution | undefin
   if (a === undefined || b === undefined) return a === b;
   return a.release === b.release && a.state === b.state && a.error === b.error && a.at === b.at &&
     a.tied.length === b.tied.length && a.tied.every((name, index) => name === b.tied[index]);
-}
-
-/** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
-export const TARGET_STATES = [
-  "current",
-  "upgrading",
-  "failed",
-  "rolledBack",
-  "quarantined",
-  "lost",
-  "ineligible",
-  "pending",
-] as const;
-/** One of {@link TARGET_STATES}. */
-export type TargetState = (typeof TARGET_STATES)[number];
-
-const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
-  NoGroups: "pending",
-  NoRelease: "pending",
-  Conflict: "pending",
-  ReleaseUnreadable: "pending",
-  Quarantined: "quarantined",
-  SharedId: "pending",
-  UpToDate: "current",
-  Pending: "pending",
-  Upgrading: "upgrading",
-  Failed: "failed",
-  RolledBack: "rolledBack",
-  TooManyFailures: "failed",
-  NoDeviceInfo: "pending",
-  SourceForm: "ineligible",
-  NoArtifact: "ineligible",
-  UpdaterUnavailable: "ineligible",
-  UpdaterTooOld: "ineligible",
-  Paused: "pending",
-};
-
-/** What is looked at. */
-export type TargetFacts = Pick<DeviceStatus, "desiredRelease" | "desiredReason" | "quarantined" | "liveness">;
-
-/**
- * The state of a device as a target, or undefined when no release decides for it.
- *
- * @param status The device's status
- */
-export function targetState(status: TargetFacts): TargetState | undefined {
-  if (status.desiredRelease === undefined) return undefined;
-  if (status.quarantined) return "quarantined";
-  if (status.liveness === "Lost") return "lost";
-  const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
-  // A reason of a newer operator: the device is a target all the same.
-  return reason === undefined ? "pending" : STATE_OF_REASON[reason];
 }

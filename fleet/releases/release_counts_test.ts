@@ -40,7 +40,7 @@ Deno.test("a target is in exactly one state", () => {
   assertEquals(targetState(undecided), undefined);
 });
 
-Deno.test("counts follow each device, and only changes are told", () => {
+Deno.test("counts follow each device, and only changes are reported", () => {
   const counts = new ReleaseCounts();
   assertEquals(counts.set("d1", status("Pending")), ["r"]);
   assertEquals(counts.set("d2", status("UpToDate")), ["r"]);

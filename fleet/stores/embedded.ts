@@ -1,6 +1,6 @@
 /**
- * The resource store on one JetStream key-value bucket, so that a machine with a `nats-server` is a whole fleet
- * (DESIGN 2). Every write is a compare-and-set on the key's revision, which is the resource's `resourceVersion`.
+ * The resource store on one JetStream key-value bucket, so that a fleet needs nothing but `nats-server`. Every write is
+ * a compare-and-set on the key's revision, which serves as `resourceVersion`.
  *
  * @module
  */
@@ -10,12 +10,12 @@ import { bounded, labels as labelsFormat } from "../../contracts/formats.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { BusEntry, KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { ReplayTracker } from "./replay_tracker.ts";
 import type {
   ChangesSpan,
   ResourceInput,
   ResourceOf,
   ResourceStore,
+  StoreChange,
   StoreDelete,
   StoreEvent,
   StoreWrite,
@@ -35,11 +35,11 @@ import { type Labels, RESOURCE_RULES } from "./resource_rules.ts";
 
 /** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
-  /** Told of each document that a list leaves out because it cannot be read. Default nobody. */
+  /** Called for each malformed document that `list` skips. */
   readonly onMalformed?: (kind: ResourceKind, name: string, problem: string) => void;
   /** Wall clock for `creationTimestamp`, in ms since the epoch. Default the system's. */
   readonly nowMs?: () => number;
-  /** Makes uids. Default random ones. */
+  /** Default random UUIDs. */
   readonly newUid?: () => string;
 }
 
@@ -59,7 +59,7 @@ export class EmbeddedStore implements ResourceStore {
 
   async list<K extends ResourceKind>(kind: K): Promise<ResourceOf[K][]> {
     const resources: ResourceOf[K][] = [];
-    // A map: what is written or deleted while it is read comes again.
+    // A map, because a key that changes during the snapshot is delivered twice.
     for (const entry of (await snapshotMap(this.#bucket, kindFilter(kind))).values()) {
       const read = readEntry(kind, entry);
       if (read.kind === "put") resources.push(read.resource);
@@ -71,13 +71,12 @@ export class EmbeddedStore implements ResourceStore {
   async changes<K extends ResourceKind>(
     kind: K,
     { notOlderThan, since }: ChangesSpan,
-    onEvent: (event: Exclude<StoreEvent<K>, { kind: "current" }>) => void,
+    onEvent: (event: StoreChange<K>) => void,
   ): Promise<void> {
     const prefix = keyPrefix(kind);
-    // All kinds: the revision that the caller has seen is among them, and shows whether a replica lags.
+    // Read all kinds: the caller's revision may belong to any, and shows whether the replica lags.
     const { lastRevision } = await this.#bucket.snapshot(">", (entry) => {
-      if (!entry.key.startsWith(prefix)) return;
-      onEvent(entry.deleted ? { kind: "delete", name: nameOfKey(kind, entry.key) } : readEntry(kind, entry));
+      if (entry.key.startsWith(prefix)) onEvent(changeOf(kind, entry));
     }, Number(since ?? 0));
     if (lastRevision >= Number(notOlderThan)) return;
     throw new FleetError(`Cannot read every ${kind}: the store answers as of ${lastRevision}, before ${notOlderThan}`, {
@@ -129,7 +128,7 @@ export class EmbeddedStore implements ResourceStore {
     });
   }
 
-  /** Writes other labels, or another spec, as `document`. */
+  /** Replaces labels and spec. `document` is the spec as stored, including members that this version does not know. */
   async #rewrite<K extends ResourceKind>(
     kind: K,
     name: string,
@@ -179,31 +178,14 @@ export class EmbeddedStore implements ResourceStore {
     if (resourceVersion !== undefined && String(entry.revision) !== resourceVersion) {
       return { ok: false, why: "conflict" };
     }
-    // Nothing is decoded: a deletion is the way out of a document that cannot be read.
+    // Not decoded: deleting is how a malformed document is removed.
     const result = await this.#bucket.delete(key, resourceVersion === undefined ? undefined : entry.revision);
     return result.ok ? { ok: true } : { ok: false, why: "conflict" };
   }
 
   async *watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>> {
-    const tracker = new ReplayTracker();
     for await (const event of this.#bucket.watch(kindFilter(kind), signal)) {
-      if (event.kind === "restarted") {
-        tracker.restart();
-        continue;
-      }
-      if (event.kind === "current") {
-        for (const name of tracker.current()) yield { kind: "delete", name, vanished: true };
-        yield { kind: "current" };
-        continue;
-      }
-      const name = nameOfKey(kind, event.entry.key);
-      if (event.entry.deleted) {
-        tracker.delete(name);
-        yield { kind: "delete", name };
-      } else {
-        tracker.put(name);
-        yield readEntry(kind, event.entry);
-      }
+      yield event.kind === "entry" ? changeOf(kind, event.entry) : event;
     }
   }
 
@@ -220,14 +202,14 @@ export class EmbeddedStore implements ResourceStore {
   }
 }
 
-/** The input that the rules make of what a writer gave. */
+/** Validates a writer's input and adds the forced labels. */
 function checkInput<K extends ResourceKind>(
   kind: K,
   input: ResourceInput<K>,
 ): { labels: Labels; spec: ResourceOf[K]["spec"] } {
   const rules = RESOURCE_RULES[kind];
   const name = rules.name(input.name, "metadata.name");
-  // Forced before the check, so that what is stored keeps the limit on the number of labels.
+  // Added before validation, so that they count towards the limit on labels.
   const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels(name) }, "metadata.labels");
   return { labels, spec: rules.spec(input.spec, "spec") };
 }
@@ -240,10 +222,14 @@ function written<K extends ResourceKind>(
   return result.ok ? { ok: true, resource: resourceOfParts(parts, result.revision) } : { ok: false, why };
 }
 
+function changeOf<K extends ResourceKind>(kind: K, entry: BusEntry): StoreChange<K> {
+  return entry.deleted ? { kind: "delete", name: nameOfKey(kind, entry.key) } : readEntry(kind, entry);
+}
+
 function readEntry<K extends ResourceKind>(
   kind: K,
   entry: BusEntry,
-): Exclude<StoreEvent<K>, { kind: "current" | "delete" }> {
+): Exclude<StoreChange<K>, { kind: "delete" }> {
   try {
     return { kind: "put", resource: decodeDocument(kind, entry.key, entry.value, entry.revision).resource };
   } catch (error) {

@@ -43,7 +43,7 @@ const encode = (value: unknown) => new TextEncoder().encode(JSON.stringify(value
 const read = async (bucket: KvBucket, key: string): Promise<Record<string, unknown>> =>
   JSON.parse(new TextDecoder().decode((await bucket.get(key))?.value));
 
-Deno.test("a resource stands under its kind and name, with its schema version and without resourceVersion", async () => {
+Deno.test("a resource is stored under its kind and name, with its schema version and without resourceVersion", async () => {
   const { bucket, store } = await open();
   await store.create("Device", { name: "d1", labels: {}, spec: { groups: [] } });
   assertEquals(await read(bucket, "device.d1"), DOCUMENT);
@@ -137,7 +137,7 @@ for (const excess of [-1, 0, 1]) {
   });
 }
 
-Deno.test("a bucket that comes back without a resource tells its deletion", async () => {
+Deno.test("a bucket that comes back without a resource reports its deletion", async () => {
   const { broker, store } = await open();
   await store.create("Device", { name: "d1", labels: {}, spec: { groups: [] } });
   await store.create("Device", { name: "d2", labels: {}, spec: { groups: [] } });

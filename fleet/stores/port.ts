@@ -1,9 +1,8 @@
 /**
- * The resource store, as a port: the embedded store on a JetStream bucket, and Kubernetes, pass the same conformance
- * suite (DESIGN 2).
+ * The resource store port. Every implementation must pass the same conformance suite.
  *
- * Bad input is a {@link FleetError} `E_DECODE` that names the field; `E_STORE_IMMUTABLE` names a field that may not
- * change. Faults of the store itself are transient errors of the adapter beneath.
+ * Bad input throws `E_DECODE`, or `E_STORE_IMMUTABLE` for a field that cannot change; both name the field. Failures of
+ * the store itself are the underlying adapter's transient errors.
  *
  * @module
  */
@@ -21,7 +20,7 @@ export interface ResourceOf {
   readonly TaskRun: TaskRun;
 }
 
-/** What a writer gives of a resource; the store makes uid, versions and times. */
+/** What a writer supplies. The store assigns the uid, versions and times. */
 export interface ResourceInput<K extends ResourceKind> {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -36,26 +35,27 @@ export type StoreWrite<K extends ResourceKind> =
 /** The outcome of a deletion. */
 export type StoreDelete = { readonly ok: true } | { readonly ok: false; readonly why: "conflict" | "not-found" };
 
+/** The new state of one name. */
+export type StoreChange<K extends ResourceKind> =
+  | { readonly kind: "put"; readonly resource: ResourceOf[K] }
+  | { readonly kind: "delete"; readonly name: string }
+  /** The resource exists but cannot be read: treat it as neither absent nor unchanged. */
+  | { readonly kind: "malformed"; readonly name: string; readonly problem: string };
+
 /**
- * What a watch yields: the resources that exist, `current`, then every change. `current` comes again after the store
- * was lost and read anew; what has gone in between has then been yielded as `delete`.
+ * A watch yields every resource, `current`, then changes. After a loss it yields `restarted` and does the same again; an
+ * informer works out what has vanished in between.
  */
 export type StoreEvent<K extends ResourceKind> =
-  | { readonly kind: "put"; readonly resource: ResourceOf[K] }
-  /**
-   * `vanished` is true for what is not there any more when the store is read anew, without anybody having been seen to
-   * delete it: a store that was lost looks the same.
-   */
-  | { readonly kind: "delete"; readonly name: string; readonly vanished?: true }
-  /** A document that cannot be read stands under the name; it is neither absent nor what it was before. */
-  | { readonly kind: "malformed"; readonly name: string; readonly problem: string }
+  | StoreChange<K>
+  | { readonly kind: "restarted" }
   | { readonly kind: "current" };
 
-/** From when to when changes are told. */
+/** The range of {@link ResourceStore.changes}. */
 export interface ChangesSpan {
   /** `resourceVersion` of the last `put` that a watch of the kind has yielded; null for everything that is there. */
   readonly since: string | null;
-  /** `resourceVersion` of any resource, of whichever kind, that the caller has seen: what is told is not older. */
+  /** A `resourceVersion` of any kind that the caller has seen. The answer is at least this recent. */
   readonly notOlderThan: string;
 }
 
@@ -64,15 +64,15 @@ export interface ResourceStore {
   /** All resources of a kind, in order of name; a document that cannot be read is left out and reported by the store. */
   list<K extends ResourceKind>(kind: K): Promise<ResourceOf[K][]>;
   /**
-   * Tells what a watch of a kind has not told yet: with what it has, that is the state of the store at the moment of the call
-   * or later. What the watch has told last may come again, and what changes meanwhile too: the last event of a name counts.
+   * Reports what a watch has not delivered yet. Together they give the state at the time of the call, or later. Events
+   * may repeat; the last one for a name wins.
    *
-   * @throws `E_STORE_BEHIND` (transient) when what answers is older than `notOlderThan`; nothing that came counts then
+   * @throws `E_STORE_BEHIND` (transient) if the replica is older than `notOlderThan`; discard the events then
    */
   changes<K extends ResourceKind>(
     kind: K,
     span: ChangesSpan,
-    onEvent: (event: Exclude<StoreEvent<K>, { kind: "current" }>) => void,
+    onEvent: (event: StoreChange<K>) => void,
   ): Promise<void>;
   /** One resource, or null. @throws `E_STORE_MALFORMED` when the document cannot be read */
   get<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null>;
@@ -103,7 +103,7 @@ export interface ResourceStore {
     status: NonNullable<ResourceOf[K]["status"]>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
-  /** Deletes if `resourceVersion` is the newest (any, when left out); takes a document that cannot be read too. */
+  /** Deletes if `resourceVersion` is the newest or omitted. Works on malformed documents too. */
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
   /** Existing resources, `current`, then changes, until the signal aborts. */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>>;

@@ -1,9 +1,9 @@
 /**
- * A resource as it stands in the embedded store's bucket: the resource itself, without its `resourceVersion`, which is
- * the revision of its key, and with the schema version of the document.
+ * The embedded store's document format: the resource plus a schema version, minus `resourceVersion`, which is the key's
+ * revision.
  *
- * Everything is decoded on the way in and on the way out. Members that this version does not know survive a write of
- * the other part: a status written by this operator keeps the spec that a newer one stored.
+ * Documents are validated on both read and write. Unknown members survive a write to the other part: writing a status
+ * keeps the spec that a newer version stored.
  *
  * @module
  */
@@ -15,7 +15,7 @@ import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceOf } from "./port.ts";
 import { RESOURCE_RULES } from "./resource_rules.ts";
 
-/** Schema version of a stored document. A newer one is not read: it was raised because it must not be. */
+/** Raised only when older versions must not read the document, so a newer schema is refused. */
 export const RESOURCE_DOCUMENT_SCHEMA = 1;
 
 const documentHead = object({
@@ -29,7 +29,7 @@ const documentHead = object({
     creationTimestamp: instant,
   }),
 });
-/** Metadata as the document has it. */
+/** The stored metadata. */
 export type DocumentMetadata = Decoded<typeof documentHead>["metadata"];
 
 /** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
@@ -51,7 +51,7 @@ export function keyPrefix(kind: ResourceKind): string {
   return `${kind.toLowerCase()}.`;
 }
 
-/** Key filter of all resources of a kind; a name may have dots, which are tokens of their own. */
+/** Matches all resources of a kind, including names with dots, which span several tokens. */
 export function kindFilter(kind: ResourceKind): string {
   return `${keyPrefix(kind)}>`;
 }
@@ -65,7 +65,7 @@ export function resourceKey(kind: ResourceKind, name: string): string {
   return keyPrefix(kind) + RESOURCE_RULES[kind].name(name, "metadata.name");
 }
 
-/** The name that a key of the kind's filter stands for. */
+/** The inverse of {@link resourceKey}. */
 export function nameOfKey(kind: ResourceKind, key: string): string {
   return key.slice(keyPrefix(kind).length);
 }
@@ -87,11 +87,7 @@ export function encodeDocument<K extends ResourceKind>(parts: DocumentParts<K>):
   return bytes;
 }
 
-/**
- * The resource that parts and a revision make.
- *
- * @throws {FleetError} `E_DECODE` when spec, status or labels break the kind's rules
- */
+/** Builds a resource. @throws {FleetError} `E_DECODE` if spec, status or labels break the kind's rules */
 export function resourceOfParts<K extends ResourceKind>(parts: DocumentParts<K>, revision: number): ResourceOf[K] {
   const rules = RESOURCE_RULES[parts.kind];
   const { name, uid, generation, creationTimestamp } = parts.metadata;

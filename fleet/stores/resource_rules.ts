@@ -1,6 +1,5 @@
 /**
- * What each kind of resource adds to the common rules: its decoders, and what its names and labels must be. The
- * embedded store applies them to every document that it writes or reads, as a CRD's schema does in a cluster (DESIGN 2).
+ * Validation rules per resource kind. The embedded store applies them to every read and write, like a CRD's schema.
  *
  * @module
  */
@@ -21,7 +20,7 @@ export interface ResourceRules<K extends ResourceKind> {
   readonly name: Decoder<string>;
   readonly spec: Decoder<ResourceOf[K]["spec"]>;
   readonly status: Decoder<NonNullable<ResourceOf[K]["status"]>>;
-  /** Labels that a resource gets whatever its writer gave. */
+  /** Labels that override the writer's. */
   readonly forcedLabels: (name: string) => Labels;
   /** Why the spec may not change once the resource is created; absent where it may. */
   readonly immutable?: string;
@@ -30,7 +29,7 @@ export interface ResourceRules<K extends ResourceKind> {
 /** The rules of every kind. */
 export const RESOURCE_RULES: { readonly [K in ResourceKind]: ResourceRules<K> } = {
   Device: {
-    // The name enters keys and subjects, so it is held to the stricter format (DESIGN 4).
+    // The name appears in keys and subjects, so it has the stricter format.
     name: deviceId,
     spec: deviceSpec,
     status: deviceStatus,

@@ -5,7 +5,8 @@
  */
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
-import type { ResourceOf, StoreEvent } from "../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import { deploymentColumns } from "../deployments/deployment_table.ts";
 import { deviceColumns, type DeviceRow } from "../devices/device_table.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -41,7 +42,7 @@ export class ChangeFilter<K extends ResourceKind> {
   }
 
   /** What is to be shown of an event, if anything is. */
-  take(event: StoreEvent<K>): ShownChange<K> | undefined {
+  take(event: ResourceEvent<K>): ShownChange<K> | undefined {
     switch (event.kind) {
       case "put":
         return this.#put(event.resource);
@@ -114,7 +115,7 @@ async function watchKind<K extends ResourceKind>(
   const { fleet: { store }, terminal } = context;
   const filter = new ChangeFilter<K>(invocation);
   const table = new ChangeTable<K>(kind, context);
-  for await (const event of store.watch(kind, signal)) {
+  for await (const event of watchResources(store, kind, signal)) {
     const change = filter.take(event);
     if (change === undefined) continue;
     switch (invocation.output) {

@@ -21,7 +21,7 @@ import {
 } from "../../contracts/limits.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
+import { openStore, type StoreConfig } from "../../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import type {
   DeploymentsOnDevices,
@@ -40,7 +40,7 @@ import { readTaskHistory } from "./read_task_history.ts";
 import { readTask } from "./read_tasks.ts";
 
 /** Told of each stored document that cannot be read. */
-export type OnMalformed = NonNullable<EmbeddedStoreOptions["onMalformed"]>;
+export type OnMalformed = NonNullable<StoreConfig["onMalformed"]>;
 
 /**
  * Connects to NATS and opens the resource store.
@@ -66,7 +66,7 @@ export async function openFleet(settings: ConnectionSettings, onMalformed: OnMal
     // The deadline of a run counts from its creation, which is told by the broker's clock, not by this machine's.
     const skewMs = await bus.clockSkewMs() ?? 0;
     const nowMs = () => Date.now() - skewMs;
-    return new BusFleet(bus, new EmbeddedStore(await bus.bucket(BUCKETS.resources), { onMalformed, nowMs }));
+    return new BusFleet(bus, await openStore({ bus, onMalformed, nowMs }));
   } catch (error) {
     await bus.close();
     throw error;

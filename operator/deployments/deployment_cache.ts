@@ -1,14 +1,13 @@
 /**
- * What the operator knows of the deployments: the resources, what each device was told, and what it says of it. An
- * event's cost does not depend on the fleet's size, except that of a changed deployment, which concerns all its devices.
+ * The cache of deployments, each device's desired state, and its reports. Only the members that plans and counts need
+ * are kept. The cost of an event does not depend on the fleet's size, except for a changed deployment.
  *
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
-import { isFleetError } from "../../contracts/errors.ts";
 import {
   deploymentStatus,
   type DesiredDeployment,
@@ -16,49 +15,52 @@ import {
   desiredGeneration,
   entrySchemaOf,
   type FleetDeployment,
+  GENERATION_TOKEN,
 } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
-import {
-  DEPLOYMENT_ERROR_KEPT_MAX_CHARS,
-  DESIRED_ENTRIES_MAX,
-  DOCUMENT_PROBLEM_MAX_CHARS,
-} from "../../contracts/limits.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
+import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS } from "../../contracts/limits_deployments.ts";
 import { type Contribution, DeploymentCounts, type ReportedState } from "../../fleet/deployments/deployment_counts.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
+import type { KeySet } from "../../lib/informer.ts";
 import { type ResourceChange, resourceChange } from "../devices/fleet_cache.ts";
-import type { Interner } from "../runtime/interner.ts";
+import { documentBytes, type Interner, tryDecode } from "../runtime/documents.ts";
 import type { DeploymentFacts, EntryFacts, GenerationFacts, HeldDesired, PlacedDeployment } from "./desired_plan.ts";
 
-/** A deployment with the entry that devices get of it. */
+/** A deployment with the entry that its devices get. */
 export interface KnownDeployment extends PlacedDeployment {
   readonly resource: FleetDeployment;
   readonly entryBytes: Uint8Array;
 }
 
-/** The buckets that are read again after a loss: `desired-state` and `deployment-status`. */
-export type ReplayedBucket = "desired" | "reports";
-
-/** With the number of the reading in which it came last. */
-type Marked<T> = T & { replay: number };
-
-interface DeviceRecord extends HeldDesired {
-  readonly entries: Map<string, Marked<HeldEntry>>;
-  generation: Marked<GenerationFacts> | null;
-  readonly reports: Map<string, Marked<HeldReport>>;
+/** An entry of a device. */
+export interface HeldEntry extends EntryFacts {
+  /** Generation of the deployment; 0 for an entry that cannot be read. */
+  readonly generation: number;
 }
 
-/** The deployments as the operator knows them. */
+/** A device's report on a deployment. */
+export interface HeldReport extends ReportedState {
+  readonly revision: number;
+  /** The deployment's name, if the device knows it. */
+  readonly name?: string;
+}
+
+interface DeviceRecord extends HeldDesired {
+  readonly entries: Map<string, HeldEntry>;
+  generation: GenerationFacts | null;
+  readonly reports: Map<string, HeldReport>;
+}
+
+/** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
 export class DeploymentCache implements DeploymentFacts {
-  /** Counts of the deployments, by the documents of the devices. */
   readonly counts = new DeploymentCounts();
-  /** Names of deployments whose devices have not all been looked at since the spec changed. */
+  /** Deployments whose devices have not all been reconciled since the spec changed. */
   readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
   readonly #deleted = new Set<string>();
   readonly #devices = new Map<string, DeviceRecord>();
-  /** Number of the present reading of each bucket. */
-  readonly #replay: Record<ReplayedBucket, number> = { desired: 0, reports: 0 };
 
   get deployments(): Iterable<KnownDeployment> {
     return this.#byName.values();
@@ -72,7 +74,6 @@ export class DeploymentCache implements DeploymentFacts {
     return this.#deleted.has(name);
   }
 
-  /** Name of the deployment of a UID. */
   nameOf(uid: string): string | undefined {
     return this.#names.get(uid);
   }
@@ -82,25 +83,24 @@ export class DeploymentCache implements DeploymentFacts {
     return this.#devices.keys();
   }
 
-  /** What stands in `desired-state` for a device. */
+  /** A device's keys in `desired-state`. */
   held(id: string): HeldDesired {
     return this.#devices.get(id) ?? NOTHING;
   }
 
-  /** What a device says, by the UID of the deployment. */
+  /** A device's reports, by deployment UID. */
   reports(id: string): ReadonlyMap<string, HeldReport> {
     return this.#devices.get(id)?.reports ?? NO_REPORTS;
   }
 
-  /** Devices that were told of a deployment, by its UID or its name. */
-  *holders({ uid, name }: { readonly uid?: string; readonly name: string }): Generator<string, void, undefined> {
+  /** Devices that have an entry with this deployment name or UID. */
+  *holders(name: string, uid: string | undefined): Generator<string, void, undefined> {
     for (const [id, { entries }] of this.#devices) {
       const has = uid !== undefined && entries.has(uid);
       if (has || [...entries.values()].some((entry) => entry.name === name)) yield id;
     }
   }
 
-  /** Takes a deployment. @returns what changed */
   putDeployment(resource: FleetDeployment): ResourceChange {
     const { creationTimestamp, generation, name, uid } = resource.metadata;
     const before = this.#byName.get(name);
@@ -116,7 +116,7 @@ export class DeploymentCache implements DeploymentFacts {
     return change;
   }
 
-  /** Takes that there is no deployment of a name that can be read; `isDeleted` when it was seen to be deleted. */
+  /** @param isDeleted False if it has only vanished or become unreadable */
   dropDeployment(name: string, isDeleted: boolean): void {
     const before = this.#byName.get(name);
     if (before !== undefined) this.#names.delete(before.uid);
@@ -126,66 +126,50 @@ export class DeploymentCache implements DeploymentFacts {
     else this.#deleted.delete(name);
   }
 
-  /** Takes an entry of a device, or that there is none. @returns whether figures of the deployment may have changed */
+  /** @returns whether the deployment's counts may have changed */
   putEntry(id: string, token: string, entry: HeldEntry | null): boolean {
     return this.#change(id, token, ({ entries }) => {
       if (entry === null) entries.delete(token);
-      else entries.set(token, { ...entry, replay: this.#replay.desired });
+      else entries.set(token, entry);
     });
   }
 
-  /** Takes a device's generation, or that there is none. */
   putGeneration(id: string, generation: GenerationFacts | null): void {
     const record = this.#record(id);
-    record.generation = generation === null ? null : { ...generation, replay: this.#replay.desired };
+    record.generation = generation;
     this.#forgetIfEmpty(id, record);
   }
 
-  /**
-   * Takes what a device says of a deployment, or that it says nothing.
-   *
-   * @returns whether figures of the deployment may have changed; null when the device says more than is kept
-   */
+  /** @returns whether the deployment's counts may have changed; null if the device has too many reports */
   putReport(id: string, uid: string, report: HeldReport | null): boolean | null {
     const { entries, reports } = this.#record(id);
     // A device writes its keys itself: it must not fill the operator's memory.
     if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return null;
     return this.#change(id, uid, (record) => {
       if (report === null) record.reports.delete(uid);
-      else record.reports.set(uid, { ...report, replay: this.#replay.reports });
+      else record.reports.set(uid, report);
     });
   }
 
-  /** A watch begins again: what does not come until {@link endReplay} is gone. */
-  beginReplay(source: ReplayedBucket): void {
-    this.#replay[source]++;
+  /** The cached revision of a device's entry or generation. */
+  desiredRevision(id: string, token: string): number | undefined {
+    const { entries, generation } = this.held(id);
+    return (token === GENERATION_TOKEN ? generation : entries.get(token))?.revision;
   }
 
-  /**
-   * Notes that a document is still there as it was.
-   *
-   * @returns whether it is the one that is known
-   */
-  keep(source: ReplayedBucket, id: string, token: string | null, revision: number): boolean {
-    const record = this.#devices.get(id);
-    const held = token === null
-      ? record?.generation
-      : source === "desired"
-      ? record?.entries.get(token)
-      : record?.reports.get(token);
-    if (held === undefined || held === null || held.revision !== revision) return false;
-    held.replay = this.#replay[source];
-    return true;
-  }
-
-  /** Everything has come. @returns what is gone, as device and token; the token of a generation is null */
-  *endReplay(source: ReplayedBucket): Generator<readonly [id: string, token: string | null], void, undefined> {
-    const present = this.#replay[source];
-    for (const [id, { entries, generation, reports }] of [...this.#devices]) {
-      const held = source === "desired" ? entries : reports;
-      for (const [token, { replay }] of [...held]) if (replay !== present) yield [id, token];
-      if (source === "desired" && generation !== null && generation.replay !== present) yield [id, null];
+  desiredKeys(): KeySet {
+    const keys = new DeviceKeys();
+    for (const [id, { entries, generation }] of this.#devices) {
+      keys.add(id, entries.keys());
+      if (generation !== null) keys.add(id, [GENERATION_TOKEN]);
     }
+    return keys;
+  }
+
+  reportKeys(): KeySet {
+    const keys = new DeviceKeys();
+    for (const [id, { reports }] of this.#devices) keys.add(id, reports.keys());
+    return keys;
   }
 
   #change(id: string, token: string, change: (record: DeviceRecord) => void): boolean {
@@ -211,6 +195,7 @@ export class DeploymentCache implements DeploymentFacts {
   }
 }
 
+const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
 const NOTHING: HeldDesired = { entries: new Map(), generation: null };
 const NO_REPORTS: ReadonlyMap<string, HeldReport> = new Map();
 
@@ -227,117 +212,73 @@ function entryOf({ metadata, spec }: FleetDeployment): Pick<KnownDeployment, "en
     generation: metadata.generation,
     podmanV0: spec.podmanV0,
   };
-  const entryBytes = new TextEncoder().encode(canonicalJson(document));
+  const entryBytes = documentBytes(document);
   return { entryBytes, entryDigest: sha256Hex(entryBytes) };
 }
 
-/** An entry of a device. */
-export interface HeldEntry extends EntryFacts {
-  /** Generation of the deployment; 0 for an entry that cannot be read. */
-  readonly generation: number;
+/** Splits `<device>.<token>` at the first dot. */
+export function splitKey(key: string): [id: string, token: string] {
+  const dot = key.indexOf(".");
+  return dot < 0 ? [key, ""] : [key.slice(0, dot), key.slice(dot + 1)];
 }
 
-/** What a device says of a deployment. */
-export interface HeldReport extends ReportedState {
-  readonly revision: number;
-  /** Name of the deployment; absent where the device cannot tell it. */
-  readonly name?: string;
+/** A set of `<device>.<token>` keys that reuses the cache's strings. There can be millions, with few distinct tokens. */
+class DeviceKeys implements KeySet {
+  readonly #idsByToken = new Map<string, Set<string>>();
+
+  add(id: string, tokens: Iterable<string>): void {
+    for (const token of tokens) this.#idsByToken.set(token, (this.#idsByToken.get(token) ?? new Set<string>()).add(id));
+  }
+
+  delete(key: string): void {
+    const [id, token] = splitKey(key);
+    this.#idsByToken.get(token)?.delete(id);
+  }
+
+  *[Symbol.iterator](): Iterator<string> {
+    for (const [token, ids] of this.#idsByToken) for (const id of ids) yield `${id}.${token}`;
+  }
 }
 
-/** A document, and why it cannot be read if it cannot. */
-export interface ReadDocument<T> {
+/** What to cache of a document. A malformed one yields a placeholder and its problem. */
+interface ReadDocument<T> {
   readonly held: T;
   readonly problem?: string;
 }
 
-type EntryContent = Omit<HeldEntry, "revision">;
-
-/**
- * Reads an entry.
- *
- * @param entry What stands under the key
- * @param token Last token of the key
- * @param interner Shares equal entries
- */
+/** Reads an entry. All devices of a deployment get the same bytes, which are decoded only once. */
 export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<HeldEntry> {
-  const digest = sha256Hex(entry.value);
-  const { content, problem } = interner.sharedBy(`${token} ${digest}`, () => entryContent(entry, token, digest));
-  return { held: { ...content, revision: entry.revision }, ...(problem === undefined ? {} : { problem }) };
-}
-
-function entryContent(
-  { value }: BusEntry,
-  token: string,
-  digest: string,
-): { content: EntryContent; problem?: string } {
-  const decoded = attempt(() => {
-    const { deploymentId, generation, name } = decodeBytes(desiredEntry, value, documentMaxBytes(BUCKETS.desiredState));
+  const sha256 = sha256Hex(entry.value);
+  const decode = () => {
+    const { deploymentId, generation, name } = decodeBytes(desiredEntry, entry.value, DESIRED_MAX_BYTES);
     if (deploymentId !== token) throw decodeError("deploymentId", "is not the one of the key");
     return { name, generation };
-  });
-  return decoded.problem === undefined
-    ? { content: { ...decoded.value, digest } }
-    : { content: { name: null, generation: 0, digest }, problem: decoded.problem };
+  };
+  const shared = interner.sharedBy(`${token} ${sha256}`, () => ({ ...tryDecode(decode), digest: sha256 }));
+  const { name, generation } = shared.value ?? { name: null, generation: 0 };
+  const held = { name, generation, digest: shared.digest, revision: entry.revision };
+  return defined({ held, problem: shared.problem });
 }
 
-/**
- * Reads a device's generation.
- *
- * @param entry What stands under the key
- */
-export function readGeneration(entry: BusEntry): ReadDocument<GenerationFacts> {
-  const { revision } = entry;
-  const decoded = attempt(() => decodeBytes(desiredGeneration, entry.value, documentMaxBytes(BUCKETS.desiredState)));
-  if (decoded.problem !== undefined) return { held: { revision, value: null }, problem: decoded.problem };
-  const { generation, entries } = decoded.value;
-  return { held: { revision, value: { generation, entries } } };
+/** Reads a device's generation. */
+export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
+  const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
+  if (problem !== undefined) return { held: { revision, value: null }, problem };
+  return { held: { revision, value: { generation: value.generation, entries: value.entries } } };
 }
 
-/**
- * Reads what a device says of a deployment; one that cannot be read says that it is pending.
- *
- * @param entry What stands under the key
- * @param deviceId Device of the key
- * @param uid Deployment of the key
- * @param interner Shares equal errors
- */
-export function readReport(
-  entry: BusEntry,
-  deviceId: string,
-  uid: string,
-  interner: Interner,
-): ReadDocument<HeldReport> {
+/** Reads a device's report on a deployment. A malformed report counts as pending. */
+export function readReport(entry: BusEntry, id: string, uid: string, interner: Interner): ReadDocument<HeldReport> {
   const { receivedAtMs, revision } = entry;
-  const decoded = attempt(() => {
+  const { value, problem } = tryDecode(() => {
     const status = decodeBytes(deploymentStatus, entry.value, documentMaxBytes(BUCKETS.deploymentStatus));
-    if (status.deviceId !== deviceId) throw decodeError("deviceId", "is not the device of the key");
+    if (status.deviceId !== id) throw decodeError("deviceId", "is not the device of the key");
     if (status.deploymentId !== uid) throw decodeError("deploymentId", "is not the one of the key");
     return status;
   });
-  if (decoded.problem !== undefined) {
-    return { held: { revision, receivedAtMs, phase: "pending" }, problem: decoded.problem };
-  }
-  const { phase, generation, error, name, reason } = decoded.value;
-  const told = phase === "failed" ? error ?? reason : undefined;
-  return {
-    held: {
-      revision,
-      receivedAtMs,
-      phase,
-      ...(name === undefined ? {} : { name: interner.text(name) }),
-      ...(generation === undefined ? {} : { generation }),
-      ...(told === undefined ? {} : { error: interner.text(bounded(told, DEPLOYMENT_ERROR_KEPT_MAX_CHARS)) }),
-    },
-  };
-}
-
-type Attempt<T> = { readonly value: T; readonly problem?: never } | { readonly problem: string };
-
-function attempt<T>(decode: () => T): Attempt<T> {
-  try {
-    return { value: decode() };
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    return { problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) };
-  }
+  if (problem !== undefined) return { held: { revision, receivedAtMs, phase: "pending" }, problem };
+  const { phase, generation, name } = value;
+  const failure = phase === "failed" ? value.error ?? value.reason : undefined;
+  const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
+  return { held: defined({ revision, receivedAtMs, phase, name: name && interner.text(name), generation, error }) };
 }

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { readEntry, readGeneration, readReport } from "./deployment_cache.ts";
-import { Interner } from "../runtime/interner.ts";
+import { Interner } from "../runtime/documents.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
 const ENTRY = { schema: 1, deploymentId: UID, name: "web", generation: 3, podmanV0: { containers: [] } };
@@ -34,7 +34,7 @@ Deno.test("an entry is known by its name, its generation and its bytes", () => {
   assert(readEntry(entry({ ...ENTRY, podmanV0: {} }), UID, interner).held.digest !== held.digest);
 });
 
-Deno.test("an entry that cannot be read is kept with its problem, which is told each time", () => {
+Deno.test("an entry that cannot be read is kept with its problem, which is reported each time", () => {
   const interner = new Interner();
   for (const document of ["{", { ...ENTRY, deploymentId: "another" }, { ...ENTRY, name: "A B" }]) {
     for (let time = 0; time < 2; time++) {

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { deployment } from "../../tests/fakes/operator_samples.ts";
-import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployment_status.ts";
+import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployments.ts";
 
 const NOW_MS = Date.parse("2026-06-01T12:00:00.000Z");
 
@@ -60,17 +60,17 @@ Deno.test("some pending, some failed", () => {
   ]);
 });
 
-Deno.test("while devices are being told, nothing is ready", () => {
+Deno.test("while devices are being assigned, nothing is ready", () => {
   const placing = nextDeploymentStatus(undefined, facts({ placing: true }));
   assertEquals(conditions(placing).slice(1, 3), [
-    "Ready False Placing: 4 of 4 targets are ready, and others are being told",
+    "Ready False Placing: 4 of 4 targets are ready, and placement is still in progress",
     "Progressing True Placing: 0 pending",
   ]);
   const nowhere = nextDeploymentStatus(undefined, facts({ counts: { targets: 0, ready: 0, failed: 0, pending: 0 } }));
   assertEquals(conditions(nowhere)[1], "Ready False NoTargets: it is placed on no device");
 });
 
-Deno.test("a selector that is not understood is told, and a condition keeps its time", () => {
+Deno.test("a selector that is not understood is reported, and a condition keeps its time", () => {
   const spec = { ...deployment({ name: "web" }).spec, targetSelector: { matchExpressions: {} } };
   const first = nextDeploymentStatus(undefined, facts({ spec }));
   assertEquals(

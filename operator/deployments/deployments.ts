@@ -1,171 +1,266 @@
 /**
- * The part of the operator that places deployments: its view, its watches, and the queues of what must be looked at.
+ * The deployment controller: watches deployments, desired state and the devices' reports, enqueues the devices that a
+ * change affects, and writes each deployment's status.
  *
  * @module
  */
-import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { decodeError } from "../../contracts/codec.ts";
+import {
+  type FleetDeployment,
+  type FleetDeploymentSpec,
+  type FleetDeploymentStatus,
+  GENERATION_TOKEN,
+} from "../../contracts/fleet_deployment.ts";
+import { bounded, deviceId, uuid } from "../../contracts/formats.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import type { KvBucket, WatchEvent } from "../../lib/bus/port.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import type { Logger } from "../../lib/log.ts";
-import type { GroupSource } from "../devices/group_source.ts";
-import type { WatchedTime } from "../runtime/connection_keeper.ts";
-import type { WorkQueue } from "../runtime/work_queue.ts";
-import { WriteThrottle } from "../runtime/status_write.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
-import { DeploymentFeeds } from "./deployment_feeds.ts";
-import { DeploymentReconciler } from "./deployment_reconciler.ts";
-import { DeploymentCache } from "./deployment_cache.ts";
-import type { DeploymentWrites } from "./deployment_writes.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
+import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
+import type { LatestError } from "../../fleet/latest_errors.ts";
+import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Deletion } from "../../lib/informer.ts";
+import type { OperatorContext, Queue } from "../runtime/context.ts";
+import { StatusWriter } from "../runtime/status_write.ts";
+import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "./deployment_cache.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
-import type { FleetCache } from "../devices/fleet_cache.ts";
-import type { Interner } from "../runtime/interner.ts";
-import type { FollowSource } from "../runtime/watch_source.ts";
-
-/** What it works with. */
-export interface DeploymentsOptions {
-  readonly fleet: FleetCache;
-  readonly store: ResourceStore;
-  readonly bucket: (name: BucketName) => Promise<KvBucket>;
-  readonly writes: DeploymentWrites;
-  readonly groups: GroupSource;
-  readonly time: WatchedTime;
-  readonly interner: Interner;
-  /** Pause between two status writes of one deployment, in ms. */
-  readonly statusWriteIntervalMs: number;
-  /** Pause before what somebody else has written is answered, in ms. */
-  readonly foreignWriteSettleMs: number;
-  readonly clock: Clock;
-  readonly log: Logger;
-  /** Makes a queue with the operator's bounds. */
-  readonly queue: (what: string, handle: (key: string) => Promise<number | null>) => WorkQueue;
-}
-
-/** Names of what it reads, in this order: a deployment that comes last finds every device that it concerns. */
-export const DEPLOYMENT_SOURCES = [BUCKETS.desiredState, BUCKETS.deploymentStatus, "FleetDeployment"] as const;
 
 /**
- * Marks a key that stands for a deployment among those of devices, and no device's id can have. It comes after all
- * devices that were asked for before it: the deployment is placed when its turn has come.
+ * Prefix of a marker in the device queue; no device id can start with it. The marker is enqueued behind all devices that
+ * a deployment affects, so the deployment is placed when the marker comes up.
  */
 const PLACED_MARK = "=";
 
-/** Places deployments. */
+/** Reconciles deployments by name, and the desired state of devices by id. */
 export class Deployments {
-  readonly #options: DeploymentsOptions;
-  readonly #view = new DeploymentCache();
-  readonly #feeds: DeploymentFeeds;
+  readonly #context: OperatorContext;
+  readonly #cache: DeploymentCache;
   readonly #desired: DesiredStateReconciler;
-  readonly #devices: WorkQueue;
-  readonly #deployments: WorkQueue;
-  /** Deployments whose turn has come once; what ran at that moment has ended by the next one. */
+  readonly #status: StatusWriter<"FleetDeployment">;
+  readonly #devices: Queue;
+  readonly #deployments: Queue;
+  /** Markers that have come up once. They go round again so that reconciles still in flight can finish. */
   readonly #almostPlaced = new Set<string>();
 
-  constructor(options: DeploymentsOptions) {
-    this.#options = options;
-    const { clock, fleet, foreignWriteSettleMs, groups, interner, log, statusWriteIntervalMs, store, time, writes } =
-      options;
-    const onDeployment = (name: string) => this.#deployments.add(name);
-    const view = this.#view;
-    this.#desired = new DesiredStateReconciler({ fleet, view, store, writes, groups, time, clock, onDeployment, log });
-    const statuses = new DeploymentReconciler({
-      view,
-      writes,
-      time,
-      throttle: new WriteThrottle(statusWriteIntervalMs, clock),
+  constructor(context: OperatorContext, cache: DeploymentCache = new DeploymentCache()) {
+    const { bucket, inform, queue, store } = this.#context = context;
+    this.#cache = cache;
+    this.#desired = new DesiredStateReconciler(context, cache, (uid) => this.#enqueueByUid(uid));
+    this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
+    this.#devices = queue("desired-state", (key) => this.#reconcileDeviceOrMarker(key));
+    this.#deployments = queue("deployment", (name) => this.reconcile(name));
+    inform(bucketSource(BUCKETS.desiredState, () => bucket(BUCKETS.desiredState), ">"), {
+      cachedKeys: () => cache.desiredKeys(),
+      onPut: (entry) => this.#onDesired(entry),
+      onDelete: (key, how) => this.#onDesiredGone(key, how),
     });
-    this.#devices = options.queue("desired-state", (key) => this.#handle(key));
-    this.#deployments = options.queue("deployment", (name) => statuses.reconcile(name));
-    this.#feeds = new DeploymentFeeds({
-      view,
-      fleet,
-      interner,
-      look: {
-        device: (id) => this.look(id),
-        deviceLater: (id) => this.#devices.addAfter(id, foreignWriteSettleMs),
-        deployment: onDeployment,
-        deploymentLater: (name) => this.#deployments.addAfter(name, foreignWriteSettleMs),
-        placed: (name) => this.#devices.add(PLACED_MARK + name),
-      },
-      onDeployment: (name) => this.#desired.forget(name),
-      log,
+    inform(bucketSource(BUCKETS.deploymentStatus, () => bucket(BUCKETS.deploymentStatus), ">"), {
+      cachedKeys: () => cache.reportKeys(),
+      onPut: (entry) => this.#onReport(entry.key, entry),
+      onDelete: (key) => this.#onReport(key, null),
+    });
+    // Last, so that each deployment finds all of its devices in the cache.
+    inform(storeSource(store, "FleetDeployment"), {
+      cachedKeys: () => new Set([...cache.deployments].map(({ name }) => name)),
+      onPut: (entry) => this.#onDeployment(entry),
+      onDelete: (name, how) => this.#onDeploymentGone(name, how === "deleted"),
     });
   }
 
-  /**
-   * Follows what it reads.
-   *
-   * @param follow Follows one source; each waits for its turn in the order of {@link DEPLOYMENT_SOURCES}
-   */
-  watches(follow: FollowSource): Promise<void>[] {
-    const { bucket, store } = this.#options;
-    const feeds = this.#feeds;
-    return [
-      follow<WatchEvent>({
-        name: BUCKETS.desiredState,
-        open: async (signal) => (await bucket(BUCKETS.desiredState)).watch(">", signal),
-        onReopen: () => feeds.restartBucket("desired"),
-        onEvent: (event) => feeds.takeDesired(event),
-      }),
-      follow<WatchEvent>({
-        name: BUCKETS.deploymentStatus,
-        open: async (signal) => (await bucket(BUCKETS.deploymentStatus)).watch(">", signal),
-        onReopen: () => feeds.restartBucket("reports"),
-        onEvent: (event) => feeds.takeReport(event),
-      }),
-      follow<StoreEvent<"FleetDeployment">>({
-        name: "FleetDeployment",
-        open: (signal) => store.watch("FleetDeployment", signal),
-        onReopen: () => feeds.restartDeployments(),
-        onEvent: (event) => feeds.takeDeployment(event),
-      }),
-    ];
-  }
-
-  /** Figures for logs and measurements. */
-  get figures(): Readonly<Record<"waiting" | "failing" | "malformed", number>> {
-    return {
-      waiting: this.#devices.size + this.#deployments.size,
-      failing: this.#devices.failing + this.#deployments.failing,
-      malformed: this.#feeds.malformed,
-    };
-  }
-
-  /** Looks at what a device is told. */
-  look(id: string): void {
+  enqueueDevice(id: string): void {
     this.#devices.add(id);
   }
 
-  /** Starts no more work until {@link resume}. */
-  pause(): void {
-    this.#devices.pause();
-    this.#deployments.pause();
+  /** Enqueues every device after an outage, including those known only by their entries. */
+  resync(): void {
+    for (const id of this.#context.fleet.deviceIds) this.enqueueDevice(id);
+    for (const id of this.#cache.deviceIds) this.enqueueDevice(id);
   }
 
-  /** Ends a {@link pause}, and looks at everything anew: nobody knows what happened meanwhile. */
-  resume(): void {
-    this.#devices.resume();
-    this.#deployments.resume();
-    for (const id of this.#options.fleet.deviceIds) this.look(id);
-    // Those that are known by their entries only.
-    for (const id of this.#view.deviceIds) this.look(id);
+  /** Writes the status of a deployment; see {@link Reconcile}. */
+  async reconcile(name: string): Promise<number | null> {
+    const deployment = this.#cache.named(name);
+    if (deployment === undefined) return null;
+    const { generation, resource, uid } = deployment;
+    const placing = this.#cache.placing.has(name);
+    // An operator restart must not send a placed deployment back to `Placing`.
+    if (placing && wasPlaced(resource)) return null;
+    const status = nextDeploymentStatus(resource.status, {
+      nowMs: this.#context.time.nowMs(),
+      generation,
+      spec: resource.spec,
+      counts: this.#cache.counts.countsOf(uid, generation),
+      placing,
+      latestError: this.#cache.counts.latestErrorOf(uid, generation),
+    });
+    return await this.#status.write(resource, status);
   }
 
-  /** Works until the signal aborts, and then ends what it has begun. */
-  async run(signal: AbortSignal): Promise<void> {
-    await Promise.all([this.#devices.run(signal), this.#deployments.run(signal)]);
-  }
-
-  async #handle(key: string): Promise<number | null> {
-    return key.startsWith(PLACED_MARK) ? this.#markPlaced(key.slice(1)) : await this.#desired.reconcile(key);
-  }
-
-  #markPlaced(name: string): number | null {
+  async #reconcileDeviceOrMarker(key: string): Promise<number | null> {
+    if (!key.startsWith(PLACED_MARK)) return await this.#desired.reconcile(key);
+    const name = key.slice(PLACED_MARK.length);
     if (!this.#almostPlaced.delete(name)) {
       this.#almostPlaced.add(name);
       return LOST_RACE_PAUSE_MS;
     }
-    if (this.#view.placing.delete(name)) this.#deployments.add(name);
+    if (this.#cache.placing.delete(name)) this.#deployments.add(name);
     return null;
   }
+
+  #onDeployment({ key: name, resource, problem }: StoreEntry<"FleetDeployment">): void {
+    const { fleet, foreignWriteSettleMs, malformed } = this.#context;
+    malformed.report(BUCKETS.resources, name, problem);
+    if (resource === undefined) return this.#onDeploymentGone(name, false);
+    this.#desired.forget(name);
+    const before = this.#cache.named(name);
+    const change = this.#cache.putDeployment(resource);
+    if (change === "status") this.#deployments.addAfter(name, foreignWriteSettleMs);
+    if (change !== "spec") return;
+    this.#cache.placing.add(name);
+    this.#deployments.add(name);
+    const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
+    for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id);
+    for (const id of this.#cache.holders(name, resource.metadata.uid)) this.enqueueDevice(id);
+    this.#devices.add(PLACED_MARK + name);
+  }
+
+  #onDeploymentGone(name: string, isDeleted: boolean): void {
+    this.#desired.forget(name);
+    const before = this.#cache.named(name);
+    this.#cache.dropDeployment(name, isDeleted);
+    if (isDeleted) {
+      for (const id of this.#cache.holders(name, before?.uid)) this.enqueueDevice(id);
+    } else if (before !== undefined) {
+      const message = "a deployment is missing or unreadable; its devices keep running it";
+      this.#context.log.state(`deployment ${name}`, message, { deployment: name }, "warn");
+    }
+  }
+
+  #onDesired(entry: BusEntry): void {
+    const { interner, malformed } = this.#context;
+    const key = malformed.decodeKey(BUCKETS.desiredState, entry.key, desiredKey);
+    if (key === undefined) return;
+    const [id, token] = key;
+    if (this.#cache.desiredRevision(id, token) === entry.revision) return;
+    if (token === GENERATION_TOKEN) {
+      const { held, problem } = readGeneration(entry);
+      malformed.report(BUCKETS.desiredState, entry.key, problem);
+      this.#cache.putGeneration(id, held);
+    } else {
+      const { held, problem } = readEntry(entry, token, interner);
+      malformed.report(BUCKETS.desiredState, entry.key, problem);
+      if (this.#cache.putEntry(id, interner.text(token), held)) this.#enqueueByUid(token);
+    }
+    this.#enqueueDeviceLater(id);
+  }
+
+  #onDesiredGone(rawKey: string, how: Deletion): void {
+    const key = this.#context.malformed.decodeKey(BUCKETS.desiredState, rawKey, desiredKey);
+    if (key === undefined) return;
+    const [id, token] = key;
+    if (this.#cache.desiredRevision(id, token) === undefined) return;
+    if (token === GENERATION_TOKEN) this.#cache.putGeneration(id, null);
+    else if (this.#cache.putEntry(id, token, null)) this.#enqueueByUid(token);
+    // A key that the bucket lost is no other operator's write, so there is nothing to wait for.
+    if (how === "vanished") this.enqueueDevice(id);
+    else this.#enqueueDeviceLater(id);
+  }
+
+  /** @param entry Null if the report is gone */
+  #onReport(rawKey: string, entry: BusEntry | null): void {
+    const { interner, malformed } = this.#context;
+    const key = malformed.decodeKey(BUCKETS.deploymentStatus, rawKey, reportKey);
+    if (key === undefined) return;
+    const [id, uid] = key;
+    if (entry !== null && this.#cache.reports(id).get(uid)?.revision === entry.revision) return;
+    const read = entry === null ? null : readReport(entry, id, uid, interner);
+    const recounted = this.#cache.putReport(id, interner.text(uid), read?.held ?? null);
+    if (recounted === null) {
+      return malformed.report(BUCKETS.deploymentStatus, rawKey, "the device has too many reports");
+    }
+    malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
+    if (recounted) this.#enqueueByUid(uid);
+    // A device's reports decide whether it may get its first generation.
+    if (this.#cache.held(id).generation === null) this.#enqueueDeviceLater(id);
+  }
+
+  #enqueueDeviceLater(id: string): void {
+    this.#devices.addAfter(id, this.#context.foreignWriteSettleMs);
+  }
+
+  #enqueueByUid(uid: string): void {
+    const name = this.#cache.nameOf(uid);
+    if (name !== undefined) this.#deployments.add(name);
+  }
+}
+
+/** Accepts any token: a device counts every key under its id, so the operator must too. */
+function desiredKey(key: string, field: string): [id: string, token: string] {
+  const [id, token] = splitKey(key);
+  if (token === "") throw decodeError(field, "names no deployment");
+  return [deviceId(id, field), token];
+}
+
+function reportKey(key: string, field: string): [id: string, uid: string] {
+  const [id, token] = splitKey(key);
+  return [deviceId(id, field), uuid(token, field)];
+}
+
+/** Whether the stored status says that this generation has been placed on its devices. */
+function wasPlaced({ metadata, status }: FleetDeployment): boolean {
+  if (status?.observedGeneration !== metadata.generation) return false;
+  return status.conditions?.some(({ type, reason }) => type === "Ready" && reason !== "Placing") === true;
+}
+
+/** The inputs of a deployment's status. */
+export interface DeploymentStatusFacts {
+  readonly nowMs: number;
+  readonly generation: number;
+  readonly spec: FleetDeploymentSpec;
+  readonly counts: DeploymentFigures;
+  /** Whether some affected devices have not been reconciled since the spec changed. */
+  readonly placing: boolean;
+  readonly latestError: LatestError | null;
+}
+
+/** Counts, the latest error, and conditions that say in one line what is stuck. */
+export function nextDeploymentStatus(
+  previous: FleetDeploymentStatus | undefined,
+  facts: DeploymentStatusFacts,
+): FleetDeploymentStatus {
+  const { counts: { targets, ready, failed, pending }, generation, latestError, nowMs, spec } = facts;
+  const stated = [acceptedCondition(spec, "deployment"), readyCondition(facts), progressing(facts), degraded(facts)];
+  return {
+    targets,
+    ready,
+    failed,
+    pending,
+    ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
+    conditions: nextConditions(previous?.conditions, stated, nowMs, generation),
+    observedGeneration: generation,
+  };
+}
+
+function readyCondition({ counts: { targets, ready }, placing }: DeploymentStatusFacts): ConditionInput {
+  const done = targets > 0 && ready === targets && !placing;
+  const reason = placing ? "Placing" : targets === 0 ? "NoTargets" : done ? "AllReady" : "NotAllReady";
+  const message = targets === 0 && !placing
+    ? "it is placed on no device"
+    : `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
+  return { type: "Ready", status: done ? "True" : "False", reason, message };
+}
+
+function progressing({ counts: { pending, failed }, placing }: DeploymentStatusFacts): ConditionInput {
+  const message = `${pending} pending${failed === 0 ? "" : `, ${failed} failed and tried again`}`;
+  if (placing) return { type: "Progressing", status: "True", reason: "Placing", message };
+  if (pending > 0) return { type: "Progressing", status: "True", reason: "Pending", message };
+  return { type: "Progressing", status: "False", reason: "NothingLeft", message };
+}
+
+function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {
+  if (failed === 0) {
+    return { type: "Degraded", status: "False", reason: "NoFailures", message: "no target has failed" };
+  }
+  return { type: "Degraded", status: "True", reason: "DevicesFailed", message: `${failed} failed` };
 }

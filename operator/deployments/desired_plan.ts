@@ -1,11 +1,10 @@
 /**
- * What a device is told to run, and what must be written for it. Pure; the reconciler gathers before and applies after.
+ * Pure decisions about a device's desired state.
  *
- * Rules: entries first, the generation that counts them last; what is not known to be gone is not removed. A resource
- * store that was lost or restored looks as if every deployment had been deleted, and must not stop a fleet's workloads
- * (DESIGN 4, of the device's bucket): an entry goes only if its deployment is there and does not place the device, or
- * if its deletion was seen, or if another deployment has taken its name. For the same reason a device gets its first
- * generation, which lets it remove all else, only while nothing speaks of a loss of both.
+ * Only what is known to be gone is removed. A lost or restored store looks as if every deployment had been deleted, and
+ * that must not stop a fleet's workloads. So an entry is removed only if its deployment exists and does not place the
+ * device, its deletion was seen, or another deployment has taken its name. For the same reason a device's first
+ * generation, which lets it remove everything else, is withheld while there is any sign of data loss.
  *
  * @module
  */
@@ -13,28 +12,28 @@ import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
 
-/** A deployment, as far as it is looked at here. */
+/** The parts of a deployment that planning needs. */
 export interface PlacedDeployment {
   readonly uid: string;
   readonly name: string;
   readonly generation: number;
   readonly spec: Pick<FleetDeploymentSpec, "allowedGroups" | "targetSelector">;
-  /** RFC 3339; who was first keeps its place on a device that has too many. */
+  /** RFC 3339. On a device with too many deployments the oldest win. */
   readonly creationTimestamp: string;
-  /** SHA-256 of the entry that devices get of it. */
+  /** SHA-256 of the entry that its devices get. */
   readonly entryDigest: string;
 }
 
-/** The deployments that there are. */
+/** All known deployments. */
 export interface DeploymentFacts {
   readonly deployments: Iterable<PlacedDeployment>;
-  /** The deployment of a name, if there is one that can be read. */
+  /** Undefined if it is missing or unreadable. */
   named(name: string): { readonly uid: string } | undefined;
-  /** Whether the deletion of the deployment of a name was seen. */
+  /** Whether its deletion was seen. */
   isDeleted(name: string): boolean;
 }
 
-/** An entry that stands in the bucket. */
+/** A stored entry. */
 export interface EntryFacts {
   readonly revision: number;
   /** Null for one that cannot be read. */
@@ -43,53 +42,46 @@ export interface EntryFacts {
   readonly digest: string;
 }
 
-/** The generation that stands in the bucket. */
+/** A stored generation. */
 export interface GenerationFacts {
   readonly revision: number;
   /** Null for one that cannot be read. */
   readonly value: { readonly generation: number; readonly entries: number } | null;
 }
 
-/** What stands in the bucket for a device; entries by the last token of their key. */
+/** A device's stored desired state. Entries are keyed by what follows the device id in their key. */
 export interface HeldDesired {
   readonly entries: ReadonlyMap<string, EntryFacts>;
   readonly generation: GenerationFacts | null;
 }
 
-/** Deployments that a device reports of, by UID; their names, as far as it tells them. */
-export type ReportedNames = ReadonlyMap<string, { readonly name?: string }>;
+/** The deployments that a device reports on, by UID. */
+type ReportedNames = ReadonlyMap<string, { readonly name?: string }>;
 
-/** One entry to write over a revision; null for none. */
-export interface EntryPut {
+/** `revision` is null for a new entry. */
+interface EntryPut {
   readonly deployment: PlacedDeployment;
   readonly revision: number | null;
 }
 
-/** One entry to delete. */
-export interface EntryDelete {
+interface EntryDelete {
   readonly token: string;
   readonly revision: number;
   /** Name of its deployment; null where the entry cannot be read. */
   readonly name: string | null;
 }
 
-/** What is to be done about the entries of a device. */
+/** The writes that bring a device's entries up to date. */
 export interface DesiredPlan {
   readonly puts: readonly EntryPut[];
   readonly deletes: readonly EntryDelete[];
-  /** Deployments that place the device, and that are more than it takes. */
+  /** Number of deployments beyond the device's limit. */
   readonly refused: number;
-  /** Entries of deployments that nobody knows, and that stay for it. */
+  /** Number of entries kept because their deployment is unknown. */
   readonly unknown: number;
 }
 
-/**
- * Plans the entries of a device.
- *
- * @param subject What placement looks at; null for a device that was deleted, which runs nothing
- * @param facts The deployments
- * @param held What stands in the bucket
- */
+/** Plans a device's entries. `subject` is null for a deleted device, which runs nothing. */
 export function planEntries(
   subject: PlacementSubject | null,
   facts: DeploymentFacts,
@@ -128,21 +120,19 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
   return a.uid < b.uid ? -1 : 1;
 }
 
-/** What the generation of a device must say. */
+/** The content of a device's next generation. */
 export interface NextGeneration {
   readonly generation: number;
   readonly entries: number;
 }
 
 /**
- * The generation that must be written; null when the one that stands there is right.
+ * The generation to write, or null if the stored one counts the entries and was written after all of them.
  *
- * It is right if it counts the entries and was written after each of them. A new one is above the last and not below the
- * broker's clock in ms: after the loss of the bucket it goes on above what devices have seen.
+ * A new generation is at least the broker's time in ms, so even after the bucket is lost it exceeds what devices have
+ * seen.
  *
- * @param held What stands in the bucket
- * @param hasChanged Whether an entry was written or deleted for this very generation
- * @param nowMs The present by the broker's clock, in ms since the epoch
+ * @param hasChanged Whether this reconcile wrote or deleted an entry
  */
 export function nextGeneration(held: HeldDesired, hasChanged: boolean, nowMs: number): NextGeneration | null {
   const { entries, generation } = held;
@@ -155,12 +145,8 @@ export function nextGeneration(held: HeldDesired, hasChanged: boolean, nowMs: nu
 }
 
 /**
- * Whether a device may get its first generation: `wait` while it reports of deployments that nobody knows, which a fleet
- * does whose buckets were all lost; `needless` while it has nothing to run and nothing to remove.
- *
- * @param held What stands in the bucket
- * @param reports What the device reports of
- * @param facts The deployments
+ * Whether a device gets its first generation: `wait` while it reports unknown deployments, as it does after all buckets
+ * were lost; `needless` while it has nothing to run or remove.
  */
 export function firstGeneration(
   held: HeldDesired,

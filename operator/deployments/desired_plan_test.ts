@@ -55,7 +55,7 @@ function planned(subject: PlacementSubject | null, all: DeploymentFacts, present
   ];
 }
 
-Deno.test("a device is told what places it, what has changed, and what does not place it any more", () => {
+Deno.test("a device is assigned what places it, what has changed, and what does not place it any more", () => {
   const elsewhere = deployment("elsewhere", { spec: { allowedGroups: ["core"], targetSelector: {} } });
   const all = facts([deployment("new"), deployment("same"), deployment("changed", { entryDigest: "x" }), elsewhere]);
   assertEquals(planned(EDGE, all, held({ same: {}, changed: { revision: 7 }, elsewhere: { revision: 9 } })), [
@@ -86,13 +86,13 @@ Deno.test("an entry goes when its deployment was deleted, or when another one ha
   assertEquals(planned({ groups: [], labels: {} }, facts([]), held({ web: {} })), []);
 });
 
-Deno.test("an entry that cannot be read is written anew where it is wanted, and deleted where it is known not to be", () => {
+Deno.test("an entry that cannot be read is written again where it is wanted, and deleted where it is known not to be", () => {
   const core = deployment("core", { spec: { allowedGroups: ["core"], targetSelector: {} } });
   const present = held({ web: { name: null, digest: "?", revision: 4 }, core: { name: null, digest: "?" } });
   assertEquals(planned(EDGE, facts([deployment("web"), core]), present), ["~web@4", "-uid-of-core@1"]);
 });
 
-Deno.test("a device that was deleted loses everything, also what nobody knows", () => {
+Deno.test("a device that was deleted loses everything, also unknown entries", () => {
   assertEquals(planned(null, facts([deployment("web")]), held({ web: {}, unknown: { revision: 3 } })), [
     "-uid-of-web@1",
     "-uid-of-unknown@3",
@@ -109,7 +109,7 @@ for (const count of [DESIRED_ENTRIES_MAX - 1, DESIRED_ENTRIES_MAX, DESIRED_ENTRI
     assertEquals(plan.puts.length, Math.min(count, DESIRED_ENTRIES_MAX));
     assertEquals(plan.refused, Math.max(0, count - DESIRED_ENTRIES_MAX));
     assertEquals(plan.puts.some(({ deployment: { name } }) => name === "d0"), count <= DESIRED_ENTRIES_MAX);
-    // Entries that stay because nobody knows them take their room.
+    // Entries that stay because their deployment is unknown take their room.
     const full = planEntries(EDGE, facts(all), held({ unknown: {} }));
     assertEquals(full.puts.length, Math.min(count, DESIRED_ENTRIES_MAX - 1));
   });

@@ -1,18 +1,20 @@
 /**
- * Everything that is decided about one device at once: which release, whether an attempt is written, and what its
- * status says. Pure; the reconciler gathers before and applies after.
+ * Pure decisions about one device: its release, whether it gets an attempt, and its next status.
  *
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import type { ConditionInput } from "../../fleet/conditions.ts";
-import { judgeLiveness, type LivenessBounds } from "../../fleet/liveness.ts";
+import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceInfo } from "../../contracts/device.ts";
+import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import { type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
+import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../../fleet/liveness.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
   decideAttempt,
+  type DesiredReason,
   type DesiredRelease,
   type IntentFacts,
   releaseTarget,
@@ -21,32 +23,24 @@ import {
 } from "../../fleet/releases/attempt.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import {
-  type DesiredReport,
-  type InfoMembers,
-  nextDeviceStatus,
-  nextQuarantined,
-  type UpgradeReport,
-} from "./device_status.ts";
-import { nextFailures } from "./failures.ts";
+import { type FailureMemory, nextFailures } from "./failures.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 
-/** What a device info says, and when the broker received it. */
+/** A device info, and when the broker received it. */
 export type InfoReport = InfoMembers & { readonly receivedAtMs: number };
 
-/** What a heartbeat says, and when the broker received it, in ms. */
+/** A heartbeat, and when the broker received it. */
 export interface HeartbeatReport {
   readonly receivedAtMs: number;
   readonly blocked?: string;
   readonly deferred?: { readonly attemptId: string; readonly reason: string };
-  /** There while others can read the device's login. */
   readonly loginInClear?: true;
 }
 
-/** What an upgrade status says, for the decision and for the device's status. */
+/** The parts of an upgrade status that the decision and the device's status need. */
 export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 
-/** Everything that is known of a device. */
+/** The inputs of a plan. Times are the broker's. */
 export interface DeviceFacts {
   readonly nowMs: number;
   readonly watchedSinceMs: number | null;
@@ -59,55 +53,41 @@ export interface DeviceFacts {
   readonly idIsShared: boolean;
   /** Problems of documents that cannot be read, each with its bucket's name. */
   readonly malformed: readonly string[];
-  /** Null when they cannot be known now; then nothing is planned. */
+  /** Null while the group source fails; no release is then selected. */
   readonly groups: readonly string[] | null;
-  /** Why they cannot be known. */
-  readonly groupsProblem?: string;
+  readonly groupsProblem?: string | undefined;
 }
 
-/** The releases that there are. */
+/** All known releases. */
 export interface ReleaseFacts {
   readonly releases: Iterable<AgentRelease>;
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
 }
 
-/** What is to be done for a device. */
+/** The writes that a device needs. */
 export interface DevicePlan {
   readonly status: DeviceStatus;
-  /** Whether it says anything else than the stored one. */
   readonly statusChanged: boolean;
-  /** Whether the status must be stored before the attempt: it remembers what the attempt's status will replace. */
+  /** The status records a failure whose report the attempt will overwrite, so it must be stored first. */
   readonly statusFirst: boolean;
   /** The attempt to write over the intent; null when there is nothing to write. */
   readonly attempt: AttemptContent | null;
-  /** Whether to delete the intent, which the device has not taken and is not to take any more. */
+  /** Whether to delete an obsolete intent that the device has not picked up. */
   readonly withdraw: boolean;
-  /** Name of the release that decides, if one does. */
   readonly releaseName: string | undefined;
   /** When to plan again without an event, in the broker's time. */
   readonly recheckAtMs: number | null;
 }
 
-/**
- * Plans one device.
- *
- * @param facts What is known of it
- * @param releases The releases
- * @param bounds Time bounds of liveness
- */
+/** Plans one device. */
 export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: LivenessBounds): DevicePlan {
   const { device, upgrade, nowMs } = facts;
   const previous = device.status;
   const quarantined = nextQuarantined(previous, upgrade);
   const desired = desiredRelease(facts, releases);
   const failures = nextFailures(previous, upgrade, attemptedRevision(facts, desired), releases.releases);
-  const sharedIdSince = nextSharedIdSince(
-    previous?.sharedIdSince,
-    device.spec.confirmedAt,
-    facts.idIsShared,
-    nowMs,
-  );
+  const sharedIdSince = nextSharedIdSince(previous?.sharedIdSince, device.spec.confirmedAt, facts.idIsShared, nowMs);
   const decision = desired === null ? null : decideAttempt({
     deviceId: device.metadata.name,
     nowMs,
@@ -128,17 +108,16 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       ? null
       : { liveness: previous.liveness, sinceMs: Date.parse(previous.livenessSince) },
   }, bounds);
-  const blocked = facts.heartbeat?.blocked;
   const status = nextDeviceStatus(previous, {
     nowMs,
     generation: device.metadata.generation,
     info: facts.info,
-    ...(blocked === undefined ? {} : { blocked }),
+    blocked: facts.heartbeat?.blocked,
     liveness,
     upgrade: upgrade === null ? null : reportOf(upgrade),
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
     failures,
-    ...(sharedIdSince === undefined ? {} : { sharedIdSince }),
+    sharedIdSince,
     conditions: deviceConditions(facts, desired, sharedIdSince),
   });
   return {
@@ -153,28 +132,29 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   };
 }
 
-function earlier(a: number | null, b: number | null): number | null {
+/** The earlier of two times, where null means never. */
+export function earlier(a: number | null, b: number | null): number | null {
   if (a === null || b === null) return a ?? b;
   return Math.min(a, b);
 }
 
-/** The release that decides; null when it cannot be known. */
+/** Null while the device's groups are unknown. */
 function desiredRelease(facts: DeviceFacts, { releases, unreadable }: ReleaseFacts): DesiredRelease | null {
   const { device, groups } = facts;
   if (groups === null) return null;
   const held = device.status?.desiredRelease;
-  // The release that decided cannot be read: nothing else takes over until it can, or is deleted.
+  // No other release takes over from an unreadable one until it is fixed or deleted.
   if (held !== undefined && unreadable.has(held)) return { kind: "unreadable", name: held };
   return selectRelease(releases, { groups, labels: device.metadata.labels ?? {} });
 }
 
-/** The release's revision in the attempt that the device reports; undefined when nobody knows it any more. */
+/** The release revision of the attempt that the device reports, if it is still known. */
 function attemptedRevision({ info, intent, upgrade }: DeviceFacts, desired: DesiredRelease | null): number | undefined {
   if (upgrade === null || upgrade.attemptId === undefined) return undefined;
   if (intent?.attempt?.attemptId === upgrade.attemptId && intent.attempt.releaseRevision !== undefined) {
     return intent.attempt.releaseRevision;
   }
-  // Operators of the first release wrote no revision.
+  // Older operators wrote no revision.
   if (desired?.kind !== "release" || info === null) return undefined;
   const target = releaseTarget(desired.release, info.arch, info.form);
   return target?.identity === upgrade.releaseIdentity ? desired.release.spec.revision : undefined;
@@ -191,11 +171,7 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
     case "release": {
       const { info } = facts;
       const identity = info === null ? undefined : releaseTarget(desired.release, info.arch, info.form)?.identity;
-      return {
-        reason,
-        releaseName: desired.release.metadata.name,
-        ...(identity === undefined ? {} : { releaseIdentity: identity }),
-      };
+      return { reason, releaseName: desired.release.metadata.name, releaseIdentity: identity };
     }
   }
 }
@@ -206,7 +182,7 @@ function reportOf(upgrade: UpgradeStatusReport): UpgradeReport {
   return report;
 }
 
-/** What a person must know and no other field says. A condition is there only while it holds. */
+/** Problems that no other field shows. Each condition is present only while it applies. */
 function deviceConditions(
   facts: DeviceFacts,
   desired: DesiredRelease | null,
@@ -215,7 +191,7 @@ function deviceConditions(
   const { heartbeat, malformed } = facts;
   const conditions: ConditionInput[] = [];
   if (sharedIdSince !== undefined) {
-    const message = `two machines have answered as ${facts.device.metadata.name}: no attempt is written for it`;
+    const message = `two machines are reporting as ${facts.device.metadata.name}: no attempt is written for it`;
     conditions.push({ type: "UniqueId", status: "False", reason: "SharedId", message });
   }
   if (malformed.length > 0) {
@@ -239,4 +215,125 @@ function deviceConditions(
     conditions.push({ type: "LoginInClear", status: "True", reason: "NoTls", message });
   }
   return conditions;
+}
+
+/** The parts of an upgrade status that the device's status shows. */
+export interface UpgradeReport extends Omit<DeviceUpgrade, "releaseName" | "updatedAt" | "startedAt"> {
+  readonly phase: UpgradePhase;
+  /** When the attempt began by the device's clock, in ms since the epoch. */
+  readonly startedAtMs: number;
+  readonly receivedAtMs: number;
+}
+
+/** The device's progress towards its desired release. */
+export interface DesiredReport {
+  readonly reason: DesiredReason;
+  readonly releaseName?: string;
+  /** Its identity on this device, if the device has an artifact. */
+  readonly releaseIdentity?: string | undefined;
+  readonly tiedReleases?: readonly string[];
+}
+
+/** The cached members of a device info. */
+export type InfoMembers = Pick<
+  DeviceInfo,
+  "agentVersion" | "form" | "arch" | "os" | "updater" | "workloads" | "step" | "binarySha256" | "blocked"
+>;
+
+/** The inputs of a device's status. Where one is null, the previous status keeps its value. */
+export interface DeviceStatusFacts {
+  readonly nowMs: number;
+  readonly generation: number;
+  readonly info: InfoMembers | null;
+  /** From the heartbeat. */
+  readonly blocked?: string | undefined;
+  readonly liveness: LivenessJudgement;
+  readonly upgrade: UpgradeReport | null;
+  readonly desired: DesiredReport | null;
+  readonly failures: FailureMemory;
+  readonly sharedIdSince?: string | undefined;
+  readonly conditions: readonly ConditionInput[];
+}
+
+/** The next status. It changes only when something meaningful has happened, never for a routine heartbeat. */
+export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): DeviceStatus {
+  const { desired, failures, info, liveness } = facts;
+  const conditions = nextConditions(previous?.conditions, facts.conditions, facts.nowMs, facts.generation);
+  const installed = info ?? previous;
+  const reported = info === null ? previous : reportedBy(info, facts.blocked, previous);
+  const tiedReleases = (desired ?? previous)?.tiedReleases;
+  return defined({
+    agentVersion: installed?.agentVersion,
+    form: installed?.form,
+    arch: installed?.arch,
+    os: installed?.os,
+    updaterVersion: reported?.updaterVersion,
+    capabilities: reported?.capabilities,
+    workloads: installed?.workloads,
+    binarySha256: installed?.binarySha256,
+    step: reported?.step,
+    blocked: reported?.blocked,
+    liveness: liveness.liveness,
+    livenessSince: new Date(liveness.sinceMs).toISOString(),
+    upgrade: nextUpgrade(previous?.upgrade, facts),
+    quarantined: nextQuarantined(previous, facts.upgrade),
+    desiredRelease: desired === null ? previous?.desiredRelease : desired.releaseName,
+    desiredReason: desired === null ? previous?.desiredReason : desired.reason,
+    tiedReleases: tiedReleases && [...tiedReleases],
+    failedIdentities: failures.failedIdentities.slice(),
+    notRetried: failures.notRetried.length === 0 ? undefined : failures.notRetried.slice(),
+    sharedIdSince: facts.sharedIdSince,
+    conditions: conditions.length === 0 ? undefined : conditions,
+    observedGeneration: facts.generation,
+  });
+}
+
+function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {
+  const { updater, step } = info;
+  // A starting agent has not asked its updater yet, so a missing updater means nothing until it has.
+  const hasAsked = step === "ready" || (step === "updater" && info.blocked !== undefined);
+  const fallback = hasAsked ? undefined : previous;
+  return {
+    updaterVersion: updater?.version ?? fallback?.updaterVersion,
+    capabilities: updater?.capabilities ?? fallback?.capabilities,
+    step: step === "ready" ? undefined : step,
+    // Before READY the info says what blocks the start; after it only heartbeats do.
+    blocked: step === "ready" ? heartbeatBlocked : info.blocked ?? heartbeatBlocked,
+  };
+}
+
+/**
+ * Whether root must repair the device. Set by `rollback-failed` and cleared by any other report, but not by the loss of
+ * the status bucket.
+ */
+export function nextQuarantined(
+  previous: Pick<DeviceStatus, "quarantined"> | undefined,
+  upgrade: Pick<UpgradeReport, "phase"> | null,
+): boolean {
+  // A quarantined device defers every intent, so it reports nothing else until it is repaired.
+  return upgrade === null ? previous?.quarantined ?? false : upgrade.phase === "rollback-failed";
+}
+
+function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFacts): DeviceUpgrade | undefined {
+  const { upgrade, desired } = facts;
+  if (upgrade === null) return previous;
+  const { startedAtMs, receivedAtMs, ...report } = upgrade;
+  const sameAttempt = previous !== undefined && previous.attemptId === upgrade.attemptId;
+  const decided = upgrade.releaseIdentity !== undefined && upgrade.releaseIdentity === desired?.releaseIdentity;
+  const knownName = sameAttempt ? previous.releaseName : undefined;
+  const releaseName = knownName ?? (decided ? desired?.releaseName : undefined);
+  const next: DeviceUpgrade = {
+    ...report,
+    ...(releaseName === undefined ? {} : { releaseName }),
+    // The device's clock may be fast, but an attempt cannot start after the broker heard of it.
+    startedAt: sameAttempt ? previous.startedAt : new Date(Math.min(startedAtMs, receivedAtMs)).toISOString(),
+    updatedAt: new Date(receivedAtMs).toISOString(),
+  };
+  // A republished status is not a change.
+  return previous !== undefined && sameUpgrade(previous, next) ? previous : next;
+}
+
+function sameUpgrade(a: DeviceUpgrade, b: DeviceUpgrade): boolean {
+  const names = ["attemptId", "releaseName", "releaseIdentity", "targetVersion", "phase", "reason", "failureClass"];
+  return [...names, "error"].every((name) => Reflect.get(a, name) === Reflect.get(b, name));
 }

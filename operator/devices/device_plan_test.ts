@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { holdDocument } from "./fleet_cache.ts";
-import { Interner } from "../runtime/interner.ts";
+import { Interner } from "../runtime/documents.ts";
 import { planDevice } from "./device_plan.ts";
 
 const NOW_MS = Date.parse("2026-11-30T08:00:00.000Z");

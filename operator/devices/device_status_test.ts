@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { type DeviceStatus, deviceStatus } from "../../contracts/device_resource.ts";
-import { type DeviceStatusFacts, nextDeviceStatus, nextQuarantined, type UpgradeReport } from "./device_status.ts";
+import { type DeviceStatusFacts, nextDeviceStatus, nextQuarantined, type UpgradeReport } from "./device_plan.ts";
 import { digest } from "../../tests/fakes/operator_samples.ts";
 
 const NOW = Date.UTC(2026, 5, 1);
@@ -127,7 +127,10 @@ Deno.test("quarantine is set by rollback-failed and lifted by any other report",
 });
 
 Deno.test("a condition keeps its time while its status stays, whatever its message", () => {
-  const stated = (status: "True" | "False", message: string) => [{ type: "A", status, reason: "R", message }];
+  const stated = (
+    status: "True" | "False",
+    message: string,
+  ) => [{ type: "Conflict" as const, status, reason: "PriorityTie" as const, message }];
   const time = (status: DeviceStatus) => status.conditions?.[0]?.lastTransitionTime;
   const first = nextDeviceStatus(undefined, facts({ conditions: stated("True", "x") }));
   const second = nextDeviceStatus(first, facts({ conditions: stated("True", "y"), nowMs: NOW + 1_000 }));

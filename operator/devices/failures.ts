@@ -1,39 +1,38 @@
 /**
- * What has failed on a device, and is not tried again there while a release has it.
+ * Remembers what has failed on a device, so that it is not retried while a release still offers it.
  *
- * A binary that was fetched and failed stays failed wherever it comes from: only another version, other bytes or a higher
- * revision are something new. An artifact that could not be fetched is something new with another URL, too.
+ * A binary that was fetched and then failed stays failed whatever its URL: only another version, other bytes or a
+ * higher revision count as new. If the fetch itself failed, another URL counts as new too.
  *
  * @module
  */
 import { type AgentRelease, candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
+import { FAILED_IDENTITIES_MAX } from "../../contracts/limits.ts";
+import { NOT_RETRIED_MAX } from "../../contracts/limits_artifacts.ts";
 
-/** What a device's status remembers of failures. */
+/** The failures recorded in a device's status. */
 export interface FailureMemory {
   readonly failedIdentities: readonly string[];
   readonly notRetried: readonly string[];
 }
 
-/** What of an upgrade status counts here. */
+/** The parts of an upgrade status that identify a failure. */
 export type FailureReport = Pick<
   AgentUpgradeStatus,
   "phase" | "reason" | "releaseIdentity" | "targetVersion" | "artifactSha256"
 >;
 
-/** Whether an attempt failed because its bytes did not come, or were others than those asked for. */
+/** Whether the artifact did not arrive, or arrived with the wrong bytes. */
 export function isFetchFailure(reason: string | undefined): boolean {
   return reason !== undefined && (reason.startsWith("Fetch") || reason === "DigestMismatch" || reason === "ByteLimit");
 }
 
 /**
- * The memory with what the device reports now: a failure is added as the newest, a completion is forgotten.
+ * Applies a device's report: a failure is appended, and a success clears the matching failure.
  *
- * @param previous What was written last
- * @param upgrade What the device reports
- * @param revision The release's revision in that attempt, where it is known
- * @param releases The releases that there are: what none of them has is forgotten when the memory is full
+ * @param revision The release revision of the reported attempt, if known
+ * @param releases When the list is full, failures that none of these offers are dropped
  */
 export function nextFailures(
   previous: Partial<FailureMemory> | undefined,
@@ -42,7 +41,7 @@ export function nextFailures(
   releases: Iterable<AgentRelease>,
 ): FailureMemory {
   const failedIdentities = previous?.failedIdentities ?? [];
-  // A status of the first release has no other memory.
+  // Older operators wrote only `failedIdentities`.
   const notRetried = previous?.notRetried ?? failedIdentities;
   const identity = upgrade?.releaseIdentity;
   if (upgrade === null || identity === undefined) return { failedIdentities, notRetried };
@@ -68,7 +67,7 @@ function candidateOf({ targetVersion, artifactSha256 }: FailureReport, revision:
   return candidateIdentity({ version: targetVersion, revision, sha256: artifactSha256 });
 }
 
-/** A full memory keeps what a release still has. Where it stays full, the device gets no attempt that could fail. */
+/** Prunes a full list to what releases still offer. If it stays full, the device gets no further attempts. */
 function withoutGone(notRetried: readonly string[], releases: Iterable<AgentRelease>): readonly string[] {
   if (notRetried.length < NOT_RETRIED_MAX) return notRetried;
   const released = new Set<string>();

@@ -1,106 +1,122 @@
 /**
- * What the operator knows of the fleet: the newest resources and documents, as the watches told them, with the indexes
- * that keep one event's cost independent of the fleet's size.
+ * The cache of devices, their documents and the releases, indexed so that the cost of an event does not depend on the
+ * fleet's size. Of each document it keeps only the members that decisions need.
  *
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { agentUpgradeAttempt, type AgentUpgradeStatus, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
 import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
-import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import type { Interner } from "../runtime/interner.ts";
+import { type Interner, tryDecode } from "../runtime/documents.ts";
 import type { HeartbeatReport, InfoReport, UpgradeStatusReport } from "./device_plan.ts";
 import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "./shared_id.ts";
 
-/** What is known of one device; each part is null when there is none. */
+/** What is cached from each per-device bucket. */
+export interface DocumentOf {
+  readonly [BUCKETS.deviceInfo]: InfoReport;
+  readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
+  readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;
+  readonly [BUCKETS.upgradeStatus]: UpgradeStatusReport;
+}
+/** A bucket with one document per device. */
+export type DeviceBucket = keyof DocumentOf;
+/** In the order in which they are first listed. */
+export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
+  BUCKETS.deviceInfo,
+  BUCKETS.deviceHeartbeat,
+  BUCKETS.upgradeIntent,
+  BUCKETS.upgradeStatus,
+];
+
+/** A cached document. */
+export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
+  readonly revision: number;
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
+  /** Null when it cannot be read. */
+  readonly value: DocumentOf[B] | null;
+  /** Why it cannot be read. */
+  readonly problem?: string;
+  /** Heartbeats only. */
+  readonly beat?: Beat;
+}
+
+/** Everything cached about one device. Missing parts are null. */
 export interface DeviceRecord {
   readonly id: string;
   device: Device | null;
   /** Why the resource cannot be read; then `device` is null. */
   deviceProblem: string | null;
   documents: { [B in DeviceBucket]: HeldDocument<B> | null };
-  /** Groups as the source said last; null before it did. */
+  /** The group source's last answer. */
   groups: readonly string[] | null;
-  /** Its newest heartbeats as the watch brought them. */
   beats?: BeatHistory;
 }
 
 /** How a resource differs from the one before it. */
 export type ResourceChange = "none" | "status" | "spec";
 
-/** The fleet as the operator knows it. */
+/** Filled by the informers, and by the operator's own writes. */
 export class FleetCache {
   readonly #devices = new Map<string, DeviceRecord>();
   readonly #releases = new Map<string, AgentRelease>();
   readonly #unreadableReleases = new Set<string>();
   readonly #byGroup = new Map<string, Set<string>>();
   readonly #deletedDevices = new Set<string>();
-  /** `resourceVersion` of the device that its watch told last; null before it did. */
-  toldVersion: string | null = null;
-  /** Counts of the releases, by the devices' statuses. */
+  /** The `resourceVersion` that the device informer reported last. */
+  watchedVersion: string | null = null;
   readonly counts = new ReleaseCounts();
 
-  /** Ids of all devices of which anything is known. */
+  /** Devices with a resource or any document. */
   get deviceIds(): Iterable<string> {
     return this.#devices.keys();
   }
 
-  /** Number of devices of which anything is known. */
   get size(): number {
     return this.#devices.size;
   }
 
-  /** The releases that can be read. */
   get releases(): Iterable<AgentRelease> {
     return this.#releases.values();
   }
 
-  /** Names of releases that cannot be read. */
   get unreadableReleases(): ReadonlySet<string> {
     return this.#unreadableReleases;
   }
 
-  /** What is known of a device. */
   device(id: string): DeviceRecord | undefined {
     return this.#devices.get(id);
   }
 
-  /** Whether somebody was seen to delete a device's resource, and nobody has made it again. */
+  /** Whether the resource's deletion was seen, and it has not been recreated. */
   isDeleted(id: string): boolean {
     return this.#deletedDevices.has(id);
   }
 
-  /** Takes that somebody was seen to delete a device's resource. */
   markDeleted(id: string): void {
     this.#deletedDevices.add(id);
   }
 
-  /** A release that can be read. */
   release(name: string): AgentRelease | undefined {
     return this.#releases.get(name);
   }
 
-  /**
-   * Takes a device's resource.
-   *
-   * @returns what changed, and the releases whose figures changed with it
-   */
+  /** @returns what changed, and the releases whose counts changed with it */
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
     const record = this.#record(device.metadata.name);
     const change = resourceChange(record.device, device);
     this.#deletedDevices.delete(record.id);
-    // From here on one machine has the id: what was heard before says nothing against it.
+    // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     record.device = device;
     record.deviceProblem = null;
@@ -108,10 +124,10 @@ export class FleetCache {
   }
 
   /**
-   * Takes that a device has no resource, or one that cannot be read. It keeps its place in its release's figures while
-   * it cannot be read: nothing is known to have changed.
+   * Drops a resource that is gone, or unreadable with a `problem`. An unreadable device stays in its release's counts,
+   * because nothing is known to have changed.
    *
-   * @returns the releases whose figures changed with it
+   * @returns the releases whose counts changed
    */
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#record(id);
@@ -127,19 +143,15 @@ export class FleetCache {
     return releases;
   }
 
-  /** Takes a document of a device, or that there is none. */
+  /** Null removes the document. */
   putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
     const record = this.#record(id);
-    // The type of the place follows from the bucket's name, which TypeScript cannot see through the type parameter.
+    // TypeScript cannot correlate the bucket's name with its document type through the type parameter.
     (record.documents as Record<DeviceBucket, unknown>)[bucket] = document;
     if (document === null) this.#forgetIfEmpty(record);
   }
 
-  /**
-   * Takes a heartbeat that the watch has brought.
-   *
-   * @returns whether it shows that two machines have the id of the device, or have it no more
-   */
+  /** @returns whether the device's id has started or stopped looking shared */
   putBeat(id: string, beat: Beat): boolean {
     const record = this.#record(id);
     const before = isShared(record.beats);
@@ -147,7 +159,6 @@ export class FleetCache {
     return isShared(record.beats) !== before;
   }
 
-  /** Takes the groups that the source has answered with. */
   putGroups(id: string, groups: readonly string[]): void {
     const record = this.#devices.get(id);
     if (record === undefined || record.groups?.join() === groups.join()) return;
@@ -160,11 +171,6 @@ export class FleetCache {
     }
   }
 
-  /**
-   * Takes a release.
-   *
-   * @returns what changed
-   */
   putRelease(release: AgentRelease): ResourceChange {
     const { name } = release.metadata;
     const wasUnreadable = this.#unreadableReleases.delete(name);
@@ -173,18 +179,27 @@ export class FleetCache {
     return wasUnreadable ? "spec" : change;
   }
 
-  /** Takes that there is no release of a name, or one that cannot be read. */
   dropRelease(name: string, isUnreadable: boolean): void {
     this.#releases.delete(name);
     if (isUnreadable) this.#unreadableReleases.add(name);
     else this.#unreadableReleases.delete(name);
   }
 
-  /** Devices in at least one of the groups, as the source said last. */
+  /** Devices in at least one of the groups. */
   devicesIn(groups: Iterable<string>): Set<string> {
     const ids = new Set<string>();
     for (const group of groups) for (const id of this.#byGroup.get(group) ?? []) ids.add(id);
     return ids;
+  }
+
+  /** Scans the whole fleet. */
+  idsWhere(matches: (record: DeviceRecord) => boolean): Set<string> {
+    return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
+  }
+
+  /** Includes unreadable releases. */
+  releaseNames(): Set<string> {
+    return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
   }
 
   #record(id: string): DeviceRecord {
@@ -224,7 +239,7 @@ export class FleetCache {
   }
 }
 
-/** How a resource differs. Versions are opaque: equal ones are the same document, others say nothing of an order. */
+/** Labels count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
 export function resourceChange(
   before: ResourceOf[ResourceKind] | null,
   after: ResourceOf[ResourceKind],
@@ -235,60 +250,22 @@ export function resourceChange(
   return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
 }
 
-/** Whether two looks at a resource, by the watch and in the store perhaps, saw the same but for its status. */
+/** Whether two copies of a resource differ in status at most. */
 export function isSameSpec(seen: ResourceOf[ResourceKind] | null, stored: ResourceOf[ResourceKind] | null): boolean {
   return seen === null || stored === null ? seen === stored : resourceChange(seen, stored) !== "spec";
-}
-
-/** Buckets with one document per device, and what is kept of each. */
-export interface DocumentOf {
-  readonly [BUCKETS.deviceInfo]: InfoReport;
-  readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
-  readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;
-  readonly [BUCKETS.upgradeStatus]: UpgradeStatusReport;
-}
-/** A bucket with one document per device. */
-export type DeviceBucket = keyof DocumentOf;
-/** All of them. */
-export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
-  BUCKETS.deviceInfo,
-  BUCKETS.deviceHeartbeat,
-  BUCKETS.upgradeIntent,
-  BUCKETS.upgradeStatus,
-];
-
-/** A document as it is kept. */
-export interface HeldDocument<B extends DeviceBucket> {
-  readonly revision: number;
-  /** Receipt at the broker, in ms. */
-  readonly receivedAtMs: number;
-  /** Null when it cannot be read. */
-  readonly value: DocumentOf[B] | null;
-  /** Why it cannot be read. */
-  readonly problem?: string;
-  /** Where a heartbeat stands in the count of its agent. */
-  readonly beat?: Beat;
 }
 
 type Read<B extends DeviceBucket> = Pick<HeldDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
 type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
 
-/**
- * Reads a document.
- *
- * @param bucket The bucket
- * @param entry What stands in it
- * @param interner Shares equal texts
- */
+/** Decodes a document for the cache. A malformed one is cached as its problem. */
 export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry, interner: Interner): HeldDocument<B> {
   const { revision, receivedAtMs, key } = entry;
-  try {
-    const read: Reader<B> = READERS[bucket];
-    return { revision, receivedAtMs, ...read(entry, key, interner) };
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    return { revision, receivedAtMs, value: null, problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) };
-  }
+  const read: Reader<B> = READERS[bucket];
+  const { value, problem } = tryDecode(() => read(entry, key, interner));
+  return problem === undefined
+    ? { revision, receivedAtMs, ...value }
+    : { revision, receivedAtMs, value: null, problem };
 }
 
 function decode<T extends { readonly deviceId: string }>(
@@ -302,69 +279,60 @@ function decode<T extends { readonly deviceId: string }>(
   return document;
 }
 
-const NOTHING_SAID: DocumentOf[typeof BUCKETS.deviceHeartbeat] = Object.freeze({});
+const ROUTINE_HEARTBEAT: DocumentOf[typeof BUCKETS.deviceHeartbeat] = Object.freeze({});
 
 const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
   [BUCKETS.deviceInfo]: (entry, id, interner) => {
     const info = decode(BUCKETS.deviceInfo, deviceInfo, entry, id);
-    const { arch, binarySha256, form, os, updater, workloads, step, blocked } = info;
-    const value = {
+    const value = defined({
       agentVersion: interner.text(info.agentVersion),
-      arch,
-      form,
-      os: interner.shared(JSON.stringify(os), os),
-      ...(updater === undefined ? {} : { updater: interner.shared(JSON.stringify(updater), updater) }),
-      ...(workloads === undefined ? {} : { workloads: interner.shared(JSON.stringify(workloads), workloads) }),
-      step,
-      ...(binarySha256 === undefined ? {} : { binarySha256: interner.text(binarySha256) }),
-      ...(blocked === undefined ? {} : { blocked }),
+      arch: info.arch,
+      form: info.form,
+      os: interner.json(info.os),
+      updater: info.updater && interner.json(info.updater),
+      workloads: info.workloads && interner.json(info.workloads),
+      step: info.step,
+      binarySha256: info.binarySha256 && interner.text(info.binarySha256),
+      blocked: info.blocked,
       receivedAtMs: entry.receivedAtMs,
-    };
+    });
     return { value };
   },
   [BUCKETS.deviceHeartbeat]: (entry, id) => {
     const { blocked, bootId, deferred, sequence, vitals } = decode(BUCKETS.deviceHeartbeat, heartbeat, entry, id);
     const beat = { boot: bootNumber(bootId), sequence };
-    const loginInClear = vitals.loginInClear === true;
-    if (blocked === undefined && deferred === undefined && !loginInClear) return { value: NOTHING_SAID, beat };
-    const value = {
-      ...(blocked === undefined ? {} : { blocked }),
-      ...(deferred === undefined ? {} : { deferred: { attemptId: deferred.attemptId, reason: deferred.reason } }),
-      ...(loginInClear ? { loginInClear } : {}),
-    };
-    return { value, beat };
+    const loginInClear = vitals.loginInClear || undefined;
+    if (blocked === undefined && deferred === undefined && !loginInClear) return { value: ROUTINE_HEARTBEAT, beat };
+    const deferral = deferred && { attemptId: deferred.attemptId, reason: deferred.reason };
+    return { value: defined({ blocked, deferred: deferral, loginInClear }), beat };
   },
   [BUCKETS.upgradeIntent]: (entry, id, interner) => {
     const attempt = decode(BUCKETS.upgradeIntent, agentUpgradeAttempt, entry, id);
-    const value = {
+    const value = defined({
       attemptId: attempt.attemptId,
       targetVersion: interner.text(attempt.targetVersion),
       artifactSha256: interner.text(attempt.artifact.sha256),
-      ...(attempt.releaseIdentity === undefined ? {} : { releaseIdentity: interner.text(attempt.releaseIdentity) }),
-      ...(attempt.releaseRevision === undefined ? {} : { releaseRevision: attempt.releaseRevision }),
-    };
+      releaseIdentity: attempt.releaseIdentity && interner.text(attempt.releaseIdentity),
+      releaseRevision: attempt.releaseRevision,
+    });
     return { value };
   },
   [BUCKETS.upgradeStatus]: (entry, id, interner) => {
     const status = decode(BUCKETS.upgradeStatus, agentUpgradeStatus, entry, id);
-    return { value: { ...statusFacts(status, interner), receivedAtMs: entry.receivedAtMs } };
+    const value = defined({
+      attemptId: status.attemptId,
+      rejectedRevision: status.rejectedRevision,
+      targetVersion: status.targetVersion && interner.text(status.targetVersion),
+      artifactSha256: status.artifactSha256 && interner.text(status.artifactSha256),
+      releaseIdentity: status.releaseIdentity && interner.text(status.releaseIdentity),
+      phase: status.phase,
+      reason: status.reason && interner.text(status.reason),
+      failureClass: status.failureClass,
+      error: status.error,
+      startedAtMs: Date.parse(status.startedAt),
+      rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
+      receivedAtMs: entry.receivedAtMs,
+    });
+    return { value };
   },
 };
-
-function statusFacts(status: AgentUpgradeStatus, interner: Interner): Omit<UpgradeStatusReport, "receivedAtMs"> {
-  const { artifactSha256, attemptId, rejectedRevision, targetVersion, releaseIdentity } = status;
-  const { reason, failureClass, error } = status;
-  return {
-    ...(attemptId === undefined ? {} : { attemptId }),
-    ...(rejectedRevision === undefined ? {} : { rejectedRevision }),
-    ...(targetVersion === undefined ? {} : { targetVersion: interner.text(targetVersion) }),
-    ...(artifactSha256 === undefined ? {} : { artifactSha256: interner.text(artifactSha256) }),
-    ...(releaseIdentity === undefined ? {} : { releaseIdentity: interner.text(releaseIdentity) }),
-    phase: status.phase,
-    ...(reason === undefined ? {} : { reason: interner.text(reason) }),
-    ...(failureClass === undefined ? {} : { failureClass }),
-    ...(error === undefined ? {} : { error }),
-    startedAtMs: Date.parse(status.startedAt),
-    rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
-  };
-}

@@ -4,7 +4,7 @@ import { INTERNED_TEXTS_MAX } from "../../contracts/limits.ts";
 import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { digest } from "../../tests/fakes/operator_samples.ts";
 import { type DeviceBucket, holdDocument } from "./fleet_cache.ts";
-import { Interner } from "../runtime/interner.ts";
+import { Interner } from "../runtime/documents.ts";
 
 const A1 = "00000000-0000-4000-8000-000000000001";
 const INTERNER = new Interner();
@@ -120,9 +120,9 @@ for (const [bucket, document, problem] of BAD) {
 for (const count of [INTERNED_TEXTS_MAX - 1, INTERNED_TEXTS_MAX, INTERNED_TEXTS_MAX + 1]) {
   Deno.test(`an interner that was given ${count} texts shares ${INTERNED_TEXTS_MAX} of them`, () => {
     const interner = new Interner();
-    for (let index = 0; index < count; index++) interner.shared(`t${index}`, { index });
+    for (let index = 0; index < count; index++) interner.sharedBy(`t${index}`, () => ({ index }));
     const last = { index: count - 1 };
-    assertEquals(interner.shared(`t${count - 1}`, last) === last, count > INTERNED_TEXTS_MAX);
-    assertEquals(interner.shared("t0", last), { index: 0 });
+    assertEquals(interner.sharedBy(`t${count - 1}`, () => last) === last, count > INTERNED_TEXTS_MAX);
+    assertEquals(interner.sharedBy("t0", () => last), { index: 0 });
   });
 }

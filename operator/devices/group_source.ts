@@ -1,97 +1,75 @@
 /**
- * Where the groups of a device come from, as a port: groups authorize, so whoever can write them decides which devices
- * take which release (DESIGN 3).
+ * Where a device's groups come from: its resource, or a bucket. Groups authorize, so whoever can write them decides
+ * which devices get which release.
  *
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { readDeviceGroups } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded, deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import {
-  DOCUMENT_PROBLEM_MAX_CHARS,
-  GROUPS_CATCH_UP_MS,
-  RECONCILE_RETRY_MAX_MS,
-  RECONCILE_RETRY_MIN_MS,
-} from "../../contracts/limits.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { GROUPS_CATCH_UP_MS } from "../../contracts/limits.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
-import { ReplayTracker } from "../../fleet/stores/replay_tracker.ts";
+import { onAbort, pause } from "../../lib/async.ts";
 import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 import { BucketBinder } from "../runtime/bucket_binder.ts";
-import { Interner } from "../runtime/interner.ts";
-import { runWatchLoop } from "../runtime/watch_loop.ts";
+import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
+import { PACING } from "../runtime/work_queue.ts";
 import { isSameSpec } from "./fleet_cache.ts";
 
-/** Answers who authorizes a device. */
+/** Looks up the groups of devices. */
 export interface GroupAnswers {
   /**
-   * The groups that authorize a device. A failure is an error, never an empty answer: an empty answer takes the device
-   * away from its release.
+   * A failure is always an error, never an empty list, which would take the device away from its release.
    *
-   * @throws {FleetError} `transient` when it cannot be known now, `permanent` when what stands there must be mended
-   * first; planning is tried again either way, and nothing is changed until then
+   * @throws {FleetError} `transient` if the source is unavailable, `permanent` if its data must be fixed. Either way
+   * planning is retried and changes nothing meanwhile
    */
   groupsOf(device: Device): Promise<readonly string[]>;
 }
 
-/** Groups of devices. Its own answers are what was followed, which costs no request and may lag behind the source. */
+/** Its own `groupsOf` answers from a cache: that costs no request, but may lag. */
 export interface GroupSource extends GroupAnswers {
   /**
-   * Reads the source itself, for what cannot be taken back: what was revoked before the call authorizes nobody.
+   * Bypasses the cache, for irreversible decisions: a group revoked before the call authorizes nothing.
    *
-   * @param deviceIds The devices that will be asked for. Default the whole fleet
+   * @param deviceIds The devices that will be looked up. Default the whole fleet
    * @throws {FleetError} as {@link GroupAnswers.groupsOf}
    */
   read(deviceIds?: readonly string[]): Promise<GroupAnswers>;
-  /**
-   * Follows the source until the signal aborts, where it must be followed; until it has been read, `groupsOf` waits or
-   * fails.
-   */
+  /** Keeps the cache current until the signal aborts. Until it has synced, `groupsOf` waits or fails. */
   run(signal: AbortSignal): Promise<void>;
-  /**
-   * Calls a listener with the id of each device whose groups may have changed other than by its resource.
-   *
-   * @returns a function that ends it
-   */
+  /** Reports devices whose groups may have changed outside their resource. @returns a function that unsubscribes */
   onChange(listener: (deviceId: string) => void): () => void;
 }
 
-/** `Device.spec.groups`. */
+/** The default source: `Device.spec.groups`. */
 export const deviceSpecGroups: GroupSource = {
   groupsOf: (device) => Promise.resolve(device.spec.groups),
-  // Who asks has just read the resource.
+  // The caller has just read the resource.
   read() {
     return Promise.resolve(this);
   },
   run: () => Promise.resolve(),
-  // A change of the resource is seen as such.
+  // The device informer already reports these changes.
   onChange: () => () => {},
 };
 
-/** What was seen of a device. */
-export interface SeenDevice {
-  /** Null for one without a resource. */
-  readonly device: Device | null;
-  /** Groups that authorize it. */
-  readonly groups: readonly string[] | null;
-}
-
 /**
- * Whether a device stands in the store, and its groups at their source, as they were seen. A watch that lags, or whose
- * server has died, goes on telling of groups that somebody has taken away: nothing is given to a device on its word alone.
+ * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
+ * groups, so the cache alone never authorizes a write.
  *
- * @param stores Resources, and the source of groups
- * @param id The device
- * @param seen What the decision was made on
- * @throws {FleetError} when either cannot be read
+ * @throws {FleetError} if either cannot be read
  */
-export async function isAsSeen(
+export async function deviceMatchesStore(
   stores: { readonly store: Pick<ResourceStore, "get">; readonly groups: Pick<GroupSource, "read"> },
   id: string,
-  { device, groups }: SeenDevice,
+  device: Device | null,
+  groups: readonly string[] | null,
 ): Promise<boolean> {
   const stored = await stores.store.get("Device", id);
   if (!isSameSpec(device, stored)) return false;
@@ -100,11 +78,9 @@ export async function isAsSeen(
   return (await answers.groupsOf(stored)).join() === groups.join();
 }
 
-/** What the source works with. */
-export interface BucketGroupSourceOptions {
+interface BucketGroupSourceOptions {
   readonly bus: Pick<Bus, "bucket" | "onStatus">;
   readonly log: Logger;
-  /** Default the system's. */
   readonly clock?: Clock;
   /** Longest wait for the bucket to be read, in ms. Default {@link GROUPS_CATCH_UP_MS}. */
   readonly catchUpMs?: number;
@@ -113,36 +89,53 @@ export interface BucketGroupSourceOptions {
 /** Groups of a device, or why they cannot be read. */
 type Held = readonly string[] | { readonly problem: string };
 
-/** The groups in the bucket. */
+/**
+ * Groups from the `device-groups` bucket, which an external system writes. It never guesses: while the informer is not
+ * current, or a document is malformed, lookups fail.
+ */
 export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
   readonly #clock: Clock;
   readonly #binder: BucketBinder;
   readonly #held = new Map<string, Held>();
-  readonly #replay = new ReplayTracker();
+  readonly #informer: Informer<BusEntry>;
+  readonly #malformed: MalformedLog;
   readonly #interner = new Interner();
   readonly #listeners = new Set<(deviceId: string) => void>();
-  /** Devices to tell once the bucket is read: their groups have changed, or were asked for in vain. */
+  /** Devices to report once the informer is current: their groups changed, or a lookup failed. */
   readonly #due = new Set<string>();
-  #isCurrent = false;
-  /** The newest revision that the watch has told. */
-  #toldRevision = 0;
+  /** The newest revision that the informer has reported. */
+  #watchedRevision = 0;
   #waitUntilMs = 0;
   /** Aborts when waiting is over. */
   #waiting = new AbortController();
 
   constructor(options: BucketGroupSourceOptions) {
     this.#options = options;
-    this.#clock = options.clock ?? systemClock;
-    this.#binder = new BucketBinder(options.bus);
+    const { bus, clock = systemClock, log } = options;
+    this.#clock = clock;
+    this.#binder = new BucketBinder(bus);
+    this.#malformed = new MalformedLog(log);
+    this.#informer = new Informer({ name: BUCKETS.deviceGroups, open: this.#watch.bind(this) }, {
+      cachedKeys: () => new Set(this.#held.keys()),
+      onPut: (entry) => {
+        const id = this.#malformed.decodeKey(BUCKETS.deviceGroups, entry.key, deviceIdFormat);
+        if (id !== undefined) this.#put(id, this.#read(entry));
+      },
+      onDelete: (key) => this.#put(key, undefined),
+      onCurrent: () => {
+        this.#waiting.abort();
+        this.#notify();
+      },
+    }, { ...PACING, clock, log });
   }
 
   async groupsOf(device: Device): Promise<readonly string[]> {
     const id = device.metadata.name;
-    if (!this.#isCurrent) await this.#wait();
-    if (!this.#isCurrent) {
+    if (!this.#informer.isCurrent) await this.#wait();
+    if (!this.#informer.isCurrent) {
       this.#due.add(id);
-      throw notRead(`Cannot tell the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not read now`);
+      throw notRead(`Cannot determine the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not synced`);
     }
     return groupsIn(this.#held, id);
   }
@@ -151,12 +144,14 @@ export class BucketGroupSource implements GroupSource {
     const bucket = await this.#binder.bucket(BUCKETS.deviceGroups);
     const held = new Map<string, Held>();
     if (deviceIds === undefined) {
-      const toldRevision = this.#toldRevision;
+      const watchedRevision = this.#watchedRevision;
       const { lastRevision } = await bucket.snapshot("*", (entry) => {
         if (entry.deleted) held.delete(entry.key);
         else held.set(entry.key, this.#read(entry));
       });
-      if (lastRevision < toldRevision) throw notRead("Cannot tell the groups of the fleet: a replica lags");
+      if (lastRevision < watchedRevision) {
+        throw notRead("Cannot determine the groups of the fleet: a replica is behind");
+      }
     } else {
       const entries = await Promise.all(deviceIds.map((id) => bucket.get(deviceKey(id))));
       for (const entry of entries) if (entry !== null) held.set(entry.key, this.#read(entry));
@@ -170,39 +165,17 @@ export class BucketGroupSource implements GroupSource {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { bus, log } = this.#options;
+    const { bus } = this.#options;
     this.#beginWait();
     const unlisten = bus.onStatus(({ kind }) => {
       if (kind === "connected") this.#beginWait();
     });
-    const onAbort = () => this.#waiting.abort();
-    signal.addEventListener("abort", onAbort, { once: true });
-    try {
-      await runWatchLoop<WatchEvent>({
-        name: BUCKETS.deviceGroups,
-        open: (ending) => this.#events(ending),
-        onReopen: () => this.#beginReplay(),
-        onEvent: (event) => this.#take(event),
-        retry: { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS },
-        log,
-        clock: this.#clock,
-      }, signal);
-    } finally {
-      signal.removeEventListener("abort", onAbort);
-      unlisten();
-    }
+    using _ = onAbort(signal, () => this.#waiting.abort());
+    await this.#informer.run(signal);
+    unlisten();
   }
 
-  async *#events(signal: AbortSignal): AsyncGenerator<WatchEvent, void, undefined> {
-    const onLoss = () => this.#isCurrent = false;
-    try {
-      yield* (await this.#options.bus.bucket(BUCKETS.deviceGroups)).watch("*", signal, onLoss);
-    } finally {
-      onLoss();
-    }
-  }
-
-  /** A bucket that is just being read is worth a wait: an error would be written into every device's status. */
+  /** A listing in progress is worth waiting for: an error would end up in every device's status. */
   #beginWait(): void {
     this.#waitUntilMs = this.#clock.monotonicMs() + (this.#options.catchUpMs ?? GROUPS_CATCH_UP_MS);
     if (this.#waiting.signal.aborted) this.#waiting = new AbortController();
@@ -210,82 +183,42 @@ export class BucketGroupSource implements GroupSource {
 
   async #wait(): Promise<void> {
     const waitMs = this.#waitUntilMs - this.#clock.monotonicMs();
-    if (waitMs > 0) await this.#clock.sleep(waitMs, this.#waiting.signal).catch(() => {});
+    if (waitMs > 0) await pause(this.#clock, waitMs, this.#waiting.signal);
   }
 
-  #take(event: WatchEvent): void {
-    switch (event.kind) {
-      case "restarted":
-        return this.#beginReplay();
-      case "current":
-        for (const key of this.#replay.current()) this.#put(key, undefined);
-        this.#isCurrent = true;
-        this.#waiting.abort();
-        return this.#tellDue();
-      case "entry":
-        return this.#takeEntry(event.entry);
+  /** Notes the revision of every entry, deletions included, so that {@link read} can detect a lagging replica. */
+  async *#watch(signal: AbortSignal, onLoss: () => void): AsyncIterable<WatchEvent> {
+    // Each listing starts from zero: the bucket may have been recreated with lower revisions.
+    this.#watchedRevision = 0;
+    for await (const event of (await this.#options.bus.bucket(BUCKETS.deviceGroups)).watch("*", signal, onLoss)) {
+      if (event.kind !== "current") this.#watchedRevision = event.kind === "entry" ? event.entry.revision : 0;
+      yield event;
     }
   }
 
-  #beginReplay(): void {
-    this.#isCurrent = false;
-    // The bucket may have been made anew, with lower revisions.
-    this.#toldRevision = 0;
-    this.#replay.restart();
-  }
-
-  #takeEntry(entry: BusEntry): void {
-    const { key } = entry;
-    this.#toldRevision = entry.revision;
-    try {
-      deviceIdFormat(key, "key");
-    } catch (error) {
-      if (!isFleetError(error, "E_DECODE")) throw error;
-      return this.#tellMalformed(key, error.message);
-    }
-    if (entry.deleted) {
-      this.#replay.delete(key);
-      return this.#put(key, undefined);
-    }
-    this.#replay.put(key);
-    this.#put(key, this.#read(entry));
-  }
-
-  #read({ key, value }: BusEntry): Held {
-    try {
-      const { groups } = readDeviceGroups(value);
-      return this.#interner.shared(JSON.stringify(groups), groups);
-    } catch (error) {
-      if (!isFleetError(error, "E_DECODE")) throw error;
-      const problem = bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS);
-      this.#tellMalformed(key, problem);
-      return { problem };
-    }
+  #read(entry: BusEntry): Held {
+    const { value, problem } = tryDecode(() => readDeviceGroups(entry.value));
+    this.#malformed.report(BUCKETS.deviceGroups, entry.key, problem);
+    return problem === undefined ? this.#interner.json(value.groups) : { problem };
   }
 
   #put(key: string, held: Held | undefined): void {
-    // Equal lists are one list, so that a bucket that is read again tells nobody of what has stayed.
+    // Lists are interned, so a new listing reports only real changes.
     if (this.#held.get(key) === held) return;
     if (held === undefined) this.#held.delete(key);
     else this.#held.set(key, held);
     this.#due.add(key);
-    if (this.#isCurrent) this.#tellDue();
+    if (this.#informer.isCurrent) this.#notify();
   }
 
-  #tellDue(): void {
+  #notify(): void {
     const due = [...this.#due];
     this.#due.clear();
     for (const id of due) for (const listener of this.#listeners) listener(id);
   }
-
-  #tellMalformed(key: string, problem: string): void {
-    const fields = { bucket: BUCKETS.deviceGroups, key: key.slice(0, 128), problem };
-    // Once per document and problem: a state that stays is not said again.
-    this.#options.log.state(`malformed ${fields.bucket}/${fields.key}`, "a document cannot be read", fields, "warn");
-  }
 }
 
-/** What a device has in the bucket; no document is no group. */
+/** A device without a document has no groups. */
 function groupsIn(held: ReadonlyMap<string, Held>, deviceId: string): readonly string[] {
   const groups = held.get(deviceKey(deviceId)) ?? [];
   if (!("problem" in groups)) return groups;

@@ -1,33 +1,28 @@
 /**
- * Finds two machines that answer as one device, such as a card and its copy. Their heartbeats alternate: each continues the count
- * of the last but one and not of the last. A machine that restarts its agent, or itself, begins a new count and stays with it.
+ * Detects two machines with one device id, such as an SD card and its clone. Their heartbeats alternate: each continues
+ * the sequence of the one before last. A machine that merely restarts begins a new sequence and keeps to it.
  *
  * @module
  */
-import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits.ts";
+import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
 
-/** Where a heartbeat stands in the count of one life of an agent. */
+/** A heartbeat's position in the sequence of one agent process. */
 export interface Beat {
-  /** A number for the boot of the machine. */
+  /** See {@link bootNumber}. */
   readonly boot: number;
   readonly sequence: number;
 }
 
-/** The newest heartbeats of a device, as far as they are needed here. */
+/** A device's last two heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** Null where the last one continues it: then there is nothing to ask of it. */
+  /** Null if `last` continues it. */
   readonly lastButOne: Beat | null;
   /** How many heartbeats in a row have continued the last but one. */
   readonly alternations: number;
 }
 
-/**
- * The history with a new heartbeat.
- *
- * @param history The history; undefined before the first heartbeat
- * @param beat The heartbeat
- */
+/** Adds a heartbeat. `history` is undefined before the first. */
 export function nextBeatHistory(history: BeatHistory | undefined, beat: Beat): BeatHistory {
   if (history === undefined) return { last: beat, lastButOne: null, alternations: 0 };
   const { last, lastButOne, alternations } = history;
@@ -40,7 +35,7 @@ function continues(before: Beat, after: Beat): boolean {
   return before.boot === after.boot && after.sequence === before.sequence + 1;
 }
 
-/** A number for a boot id, which takes less room than its text for each device of a fleet. */
+/** Hashes a boot id, to save memory per device. */
 export function bootNumber(bootId: string): number {
   let hash = 0;
   for (let index = 0; index < bootId.length; index++) hash = (Math.imul(hash, 31) + bootId.charCodeAt(index)) | 0;
@@ -52,14 +47,7 @@ export function isShared(history: BeatHistory | undefined): boolean {
   return history !== undefined && history.alternations >= SHARED_ID_ALTERNATIONS;
 }
 
-/**
- * Since when two machines have had the id of a device, until a person says which one it is.
- *
- * @param previous What was written last
- * @param confirmedAt When a person last said so
- * @param sharedNow Whether the newest heartbeats come from two machines
- * @param nowMs The present, in ms since the epoch
- */
+/** When the id was first seen to be shared. It stays set until a person confirms the device (`confirmedAt`). */
 export function nextSharedIdSince(
   previous: string | undefined,
   confirmedAt: string | undefined,

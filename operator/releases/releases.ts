@@ -1,15 +1,93 @@
 /**
- * The next status of an `AgentRelease`: counts, the latest error, and conditions that say in a line what is stuck.
+ * The release controller: watches releases, enqueues the devices that a change affects, and writes each release's
+ * status. Attempts are written per device, by the device controller.
  *
  * @module
  */
-import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
+import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { RELEASE_REREAD_MS } from "../../contracts/limits.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
 import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
+import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { isSameSpec } from "../devices/fleet_cache.ts";
+import type { OperatorContext, Queue } from "../runtime/context.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
+import { StatusWriter } from "../runtime/status_write.ts";
 
-/** What a release's status is made of. */
+/** Reconciles releases, by name. */
+export class Releases {
+  readonly #context: OperatorContext;
+  readonly #enqueueDevice: (id: string) => void;
+  readonly #queue: Queue;
+  readonly #status: StatusWriter<"AgentRelease">;
+  readonly #stored: RecentReads<AgentRelease | null>;
+
+  constructor(context: OperatorContext, enqueueDevice: (id: string) => void) {
+    const { clock, fleet, inform, queue, store } = this.#context = context;
+    this.#enqueueDevice = enqueueDevice;
+    this.#queue = queue("release", (name) => this.reconcile(name));
+    this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
+    this.#stored = new RecentReads((name) => store.get("AgentRelease", name), RELEASE_REREAD_MS, clock);
+    inform(storeSource(store, "AgentRelease"), {
+      cachedKeys: () => fleet.releaseNames(),
+      onPut: (entry) => this.#onChange(entry.key, entry),
+      onDelete: (name) => this.#onChange(name, {}),
+    });
+  }
+
+  enqueue(name: string): void {
+    this.#queue.add(name);
+  }
+
+  /** Checks the cached spec against the store, so that a lagging watch starts no attempt of a paused or deleted release. */
+  async matchesStore(name: string): Promise<boolean> {
+    const stored = await this.#stored.get(name);
+    return isSameSpec(this.#context.fleet.release(name) ?? null, stored);
+  }
+
+  /** See {@link Reconcile}. */
+  async reconcile(name: string): Promise<number | null> {
+    const { fleet, time } = this.#context;
+    const release = fleet.release(name);
+    if (release === undefined) return null;
+    const status = nextReleaseStatus(release.status, {
+      nowMs: time.nowMs(),
+      generation: release.metadata.generation,
+      spec: release.spec,
+      counts: fleet.counts.countsOf(name),
+      ties: fleet.counts.tiesOf(name),
+      latestError: fleet.counts.latestErrorOf(name),
+    });
+    return await this.#status.write(release, status);
+  }
+
+  #onChange(name: string, { resource, problem }: Partial<StoreEntry<"AgentRelease">>): void {
+    const { fleet, foreignWriteSettleMs, malformed } = this.#context;
+    const before = fleet.release(name);
+    const wasUnreadable = fleet.unreadableReleases.has(name);
+    if (resource === undefined) {
+      malformed.report(BUCKETS.resources, name, problem);
+      fleet.dropRelease(name, problem !== undefined);
+    } else {
+      const change = fleet.putRelease(resource);
+      if (change === "status") this.#queue.addAfter(name, foreignWriteSettleMs);
+      if (change !== "spec") return;
+      this.#stored.forget(name);
+      this.enqueue(name);
+    }
+    const groups = [...before?.spec.allowedGroups ?? [], ...resource?.spec.allowedGroups ?? []];
+    for (const id of fleet.devicesIn(groups)) this.#enqueueDevice(id);
+    if (wasUnreadable && problem === undefined) {
+      // Its former groups are unknown, so search the fleet for the devices that were waiting for it.
+      for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) this.#enqueueDevice(id);
+    }
+  }
+}
+
+/** The inputs of a release's status. */
 export interface ReleaseStatusFacts {
   readonly nowMs: number;
   readonly generation: number;
@@ -20,12 +98,7 @@ export interface ReleaseStatusFacts {
   readonly latestError: LatestError | null;
 }
 
-/**
- * Makes the next status.
- *
- * @param previous What was written last
- * @param facts What is known now
- */
+/** Counts, the latest error, and conditions that say in one line what is stuck. */
 export function nextReleaseStatus(
   previous: AgentReleaseStatus | undefined,
   facts: ReleaseStatusFacts,

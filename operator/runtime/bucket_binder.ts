@@ -1,12 +1,7 @@
-/**
- * Binds each bucket once, when it is first needed: binding costs a round trip, and a bucket may not exist yet.
- *
- * @module
- */
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 
-/** Bound buckets. */
+/** Binds each bucket once, on first use: binding costs a round trip, and the bucket may not exist yet. */
 export class BucketBinder {
   readonly #bus: Pick<Bus, "bucket">;
   readonly #bound = new Map<BucketName, Promise<KvBucket>>();
@@ -15,11 +10,7 @@ export class BucketBinder {
     this.#bus = bus;
   }
 
-  /**
-   * A bucket.
-   *
-   * @throws {FleetError} as binding does; the next call tries again
-   */
+  /** @throws {FleetError} as {@link Bus.bucket}; the next call tries again */
   bucket(name: BucketName): Promise<KvBucket> {
     let bound = this.#bound.get(name);
     if (bound === undefined) {

@@ -1,26 +1,24 @@
 /**
- * Keeps what the operator needs of the broker as it must be: buckets, the measured clock, and the knowledge of whether
- * the broker has been watched without a gap.
+ * Tracks the connection to the broker, and the broker's clock.
  *
- * At each connection and every minute buckets are ensured, since a broker that restarted has lost those in memory, and
- * nobody else makes them. Reconciliation pauses while the broker is away: every write would fail.
+ * Buckets are ensured on every connect and once a minute: a restarted broker has lost its in-memory buckets, and only
+ * the operator creates them. Reconciliation pauses while the broker is unreachable, because every write would fail.
  *
  * @module
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { BROKER_CLOCK_REFRESH_MS } from "../../contracts/limits.ts";
+import { Backoff, WakeUp } from "../../lib/async.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** What the keeper works with. */
-export interface ConnectionKeeperOptions {
+interface ConnectionKeeperOptions {
   readonly bus: Pick<Bus, "connected" | "loginInClear" | "onStatus">;
   readonly time: BrokerTime;
-  /** Makes the buckets what they must be. */
   readonly ensureBuckets: () => Promise<void>;
-  /** Reconciliation may go on. */
+  /** Reconciliation can resume. */
   readonly onReady: () => void;
   /** Reconciliation must pause. */
   readonly onAway: () => void;
@@ -29,35 +27,27 @@ export interface ConnectionKeeperOptions {
   readonly log: Logger;
 }
 
-/** Keeps the connection's surroundings. */
+/** Ensures the buckets, measures the clock, and reports outages. */
 export class ConnectionKeeper {
   readonly #options: ConnectionKeeperOptions;
-  #wake = new AbortController();
+  readonly #wakeUp: WakeUp;
 
   constructor(options: ConnectionKeeperOptions) {
     this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
   }
 
-  /**
-   * Runs until the signal aborts.
-   *
-   * @param signal Ends it
-   */
   async run(signal: AbortSignal): Promise<void> {
-    const { bus, log } = this.#options;
+    const { bus, clock, log, retry } = this.#options;
     const unlisten = [this.#listen(), warnOfClearLogin(bus, log)];
-    const onAbort = () => this.#wake.abort();
-    signal.addEventListener("abort", onAbort, { once: true });
+    const backoff = new Backoff(clock, retry);
     try {
-      for (let failures = 0; !signal.aborted;) {
-        this.#wake = new AbortController();
+      while (!signal.aborted) {
         const kept = await this.#keep();
-        failures = kept ? 0 : failures + 1;
-        const pauseMs = kept ? BROKER_CLOCK_REFRESH_MS : backoffMs(failures - 1, this.#options.retry);
-        if (!signal.aborted) await this.#options.clock.sleep(pauseMs, this.#wake.signal).catch(() => {});
+        if (kept) backoff.reset();
+        await this.#wakeUp.pause(kept ? BROKER_CLOCK_REFRESH_MS : backoff.nextMs(), signal);
       }
     } finally {
-      signal.removeEventListener("abort", onAbort);
       for (const end of unlisten) end();
     }
   }
@@ -68,7 +58,7 @@ export class ConnectionKeeper {
       switch (status.kind) {
         case "connected":
           log.state("nats", "connected to NATS", { server: status.server });
-          this.#wake.abort();
+          this.#wakeUp.wake();
           return;
         case "disconnected":
           log.state("nats", "the connection to NATS is lost", {}, "warn");
@@ -78,7 +68,7 @@ export class ConnectionKeeper {
         case "reconnecting":
           return;
         case "closed":
-          log.state("nats", "the client has given the connection to NATS up", {}, "error");
+          log.state("nats", "the NATS client has stopped reconnecting", {}, "error");
           return;
         case "auth-error":
         case "error":
@@ -93,16 +83,16 @@ export class ConnectionKeeper {
     try {
       await ensureBuckets();
       if (!await time.measure() && bus.connected) {
-        log.state("broker clock", "the broker does not tell its time: the own clock is used", {}, "warn");
+        log.state("broker clock", "the broker does not report its time, using the local clock", {}, "warn");
       }
     } catch (error) {
       const code = isFleetError(error) ? error.code : undefined;
-      log.state("buckets", "the buckets are not as they must be", { code, error: errorText(error) }, "warn");
+      log.state("buckets", "cannot create or update the buckets", { code, error: errorText(error) }, "warn");
       return false;
     }
-    // Lost while it was being looked at: the next connection begins anew.
+    // Disconnected meanwhile: the next connect starts over.
     if (!bus.connected) return false;
-    log.state("buckets", "the buckets are as they must be", {}, "debug");
+    log.state("buckets", "the buckets are up to date", {}, "debug");
     if (time.watchedSinceMs === null) {
       time.begin();
       onReady();
@@ -111,15 +101,15 @@ export class ConnectionKeeper {
   }
 }
 
-/** What judgements about silence go by. */
+/** The time base for deadlines and liveness. */
 export interface WatchedTime {
   /** The broker's clock, in ms since the epoch. */
   nowMs(): number;
-  /** Since when the broker has been watched without a gap, by its own clock; null while it is not. */
+  /** Broker time since which the connection has been unbroken; null during an outage. */
   readonly watchedSinceMs: number | null;
 }
 
-/** The broker's time as the last measurement gave it, run on by the monotonic clock. */
+/** The broker's time as last measured, advanced by the monotonic clock. */
 export class BrokerTime implements WatchedTime {
   readonly #bus: Pick<Bus, "clockSkewMs">;
   readonly #clock: Clock;
@@ -127,10 +117,7 @@ export class BrokerTime implements WatchedTime {
   #offsetMs: number | null = null;
   #watchedSinceMs: number | null = null;
 
-  /**
-   * @param bus The connection
-   * @param clock The operator's clock, which the bus measures against. Default the system's
-   */
+  /** @param clock The clock that the bus measures its skew against */
   constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock) {
     this.#bus = bus;
     this.#clock = clock;
@@ -141,15 +128,11 @@ export class BrokerTime implements WatchedTime {
   }
 
   nowMs(): number {
-    // Before the first measurement nothing is judged; a time is wanted all the same.
+    // Nothing is judged before the first measurement, so the local clock will do.
     return this.#offsetMs === null ? this.#clock.nowMs() : Math.round(this.#offsetMs + this.#clock.monotonicMs());
   }
 
-  /**
-   * Measures.
-   *
-   * @returns whether the broker answered
-   */
+  /** @returns whether the broker answered */
   async measure(): Promise<boolean> {
     const skewMs = await this.#bus.clockSkewMs();
     if (skewMs === null) return false;
@@ -157,12 +140,10 @@ export class BrokerTime implements WatchedTime {
     return true;
   }
 
-  /** The watch is without a gap from now on. */
   begin(): void {
     this.#watchedSinceMs = this.nowMs();
   }
 
-  /** The watch has a gap. */
   interrupt(): void {
     this.#watchedSinceMs = null;
   }

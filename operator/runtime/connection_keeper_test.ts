@@ -56,7 +56,7 @@ Deno.test("buckets are ensured at once and every minute, and reconciliation begi
     assertEquals(told, ["ensure", "ready", "ensure", "ensure"]);
   }));
 
-Deno.test("an outage pauses reconciliation; when it ends everything is looked at anew", () =>
+Deno.test("an outage pauses reconciliation; when it ends everything is reconciled again", () =>
   withKeeper(async ({ bus, clock, told, time }) => {
     told.length = 0;
     bus.disconnect();
@@ -93,7 +93,7 @@ Deno.test("buckets that cannot be made are tried again, and nothing is reconcile
     assertEquals(told, ["ensure", "ensure", "ready"]);
   }));
 
-Deno.test("a broker that does not tell its time is worked with all the same", () =>
+Deno.test("a broker that does not report its time is worked with all the same", () =>
   withKeeper(async ({ bus, clock, told }) => {
     bus.disconnect();
     told.length = 0;

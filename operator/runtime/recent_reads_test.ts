@@ -17,7 +17,7 @@ Deno.test("one reading serves all who ask within its time, and no longer", async
   assertEquals(await recent.get("a"), "a 4");
 });
 
-Deno.test("a reading that fails is made anew", async () => {
+Deno.test("a failed read is repeated", async () => {
   let fails = true;
   const recent = new RecentReads(() => fails ? Promise.reject(new Error("away")) : Promise.resolve(1), 1_000);
   await assertRejects(() => recent.get("a"), Error, "away");

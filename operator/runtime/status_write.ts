@@ -1,58 +1,58 @@
 /**
- * Writes the status of a resource: only when it says something else, and not more often than its turn comes (DESIGN 7).
+ * Status writes: only on a change, and at a bounded rate per resource.
  *
  * @module
  */
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import type { StoreWrite } from "../../fleet/stores/port.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
-import { OBSERVED } from "./observer.ts";
+import type { OperatorContext } from "./context.ts";
+import { wasObserved } from "./observe.ts";
 
-/** A status and how it is written. */
-export interface StatusWrite<K extends ResourceKind> {
-  /** Name of the resource, for its turn. */
-  readonly name: string;
-  /** What stands there; undefined for nothing. */
-  readonly stored: unknown;
-  /** What shall stand there. */
-  readonly next: unknown;
+/** Writes the statuses of one kind. */
+export class StatusWriter<K extends ResourceKind> {
+  /** Keyed by UID. */
   readonly throttle: WriteThrottle;
-  readonly write: () => Promise<StoreWrite<K> | typeof OBSERVED>;
-  /** Takes the resource that was written. */
-  readonly onWritten: (resource: Extract<StoreWrite<K>, { ok: true }>["resource"]) => void;
+  readonly #kind: K;
+  readonly #store: ResourceStore;
+  readonly #onWritten: (resource: ResourceOf[K]) => void;
+
+  constructor(
+    kind: K,
+    { clock, statusWriteIntervalMs, store }: Pick<OperatorContext, "clock" | "statusWriteIntervalMs" | "store">,
+    onWritten: (resource: ResourceOf[K]) => void,
+  ) {
+    this.throttle = new WriteThrottle(statusWriteIntervalMs, clock);
+    this.#kind = kind;
+    this.#store = store;
+    this.#onWritten = onWritten;
+  }
+
+  /** @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null */
+  async write({ metadata, status }: ResourceOf[K], next: NonNullable<ResourceOf[K]["status"]>): Promise<number | null> {
+    if (sameJson(status, next)) return null;
+    const { name, resourceVersion, uid } = metadata;
+    const waitMs = this.throttle.waitMs(uid);
+    if (waitMs > 0) return waitMs;
+    this.throttle.mark(uid);
+    const written = await this.#store.replaceStatus(this.#kind, name, next, resourceVersion);
+    // The winner of a race is not fetched here: it must come through the informer, which reacts to a changed spec.
+    if (written.ok) this.#onWritten(written.resource);
+    return written.ok || wasObserved(written) ? null : this.throttle.waitMs(uid);
+  }
 }
 
 /**
- * Writes a status if it is due.
- *
- * @param status The status
- * @returns when to look again without an event, in ms from now; null for never
+ * Spaces out the writes of each object. It buffers nothing: a throttled caller comes back later and writes the state of
+ * that moment, which coalesces several changes into one write.
  */
-export async function writeStatus<K extends ResourceKind>(status: StatusWrite<K>): Promise<number | null> {
-  const { name, next, onWritten, stored, throttle, write } = status;
-  if (stored !== undefined && sameJson(stored, next)) return null;
-  const waitMs = throttle.waitMs(name);
-  if (waitMs > 0) return waitMs;
-  throttle.mark(name);
-  const written = await write();
-  if (written === OBSERVED) return null;
-  // What somebody else wrote comes by the watch, which alone tells the devices of a changed spec.
-  if (written.ok) onWritten(written.resource);
-  return written.ok ? null : throttle.waitMs(name);
-}
-
-/** Times of the last write of each object. */
 export class WriteThrottle {
   readonly #intervalMs: number;
   readonly #clock: Clock;
-  /** In order of time, so that what is over stands in front. */
+  /** Oldest first, so expired entries are at the front. */
   readonly #writtenAtMs = new Map<string, number>();
 
-  /**
-   * @param intervalMs Pause between two writes of one object
-   * @param clock Default the system's
-   */
   constructor(intervalMs: number, clock: Clock = systemClock) {
     this.#intervalMs = intervalMs;
     this.#clock = clock;

@@ -1,36 +1,37 @@
 /**
- * Runs a handler for keys that something has happened to.
+ * A deduplicating work queue. A key added twice is handled once; a key added while it is being handled is handled again
+ * afterwards. No key is handled concurrently with itself, and no `add` is lost.
  *
- * Expected flow: events `add` keys; `run` handles them until its signal aborts. A key stands for "look at it again", so
- * a key that is added twice is handled once, and one that is added while it is being handled is handled once more
- * afterwards. A handler that throws is tried again after a pause with jitter.
- *
- * Guarantees: a key is never handled twice at the same time; at most `concurrency` handlers run; no `add` is lost.
- *
- * Assumptions: handlers are level-triggered, and the number of different keys is bounded by who adds them.
+ * Handlers must be level-triggered, and callers must bound the number of distinct keys.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
+import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS, RECONCILE_SLICE_MS } from "../../contracts/limits.ts";
+import { aborted, onAbort, pause } from "../../lib/async.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 
+/** How the operator's queues and informers back off and share the event loop. */
+export const PACING = {
+  retry: { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS },
+  sliceMs: RECONCILE_SLICE_MS,
+} as const;
+
+/** Reconciles a key. Returns the delay in ms after which to requeue it, or null. Throws to be retried with backoff. */
+export type Reconcile = (key: string) => Promise<number | null>;
+
 /** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {
-  /**
-   * Looks at a key. Returns when to look again without an event, in ms from now, or null for never.
-   */
-  readonly handle: (key: string) => Promise<number | null>;
-  /** Told of each failure with the number of failures in a row; must not throw. */
+  readonly handle: Reconcile;
+  /** Receives each error and the number of consecutive failures. Must not throw. */
   readonly onError: (key: string, error: unknown, failures: number) => void;
-  /** Handlers at a time. */
   readonly concurrency: number;
-  /** Ceilings of the pause after a failure, in ms. */
   readonly retry: { readonly minMs: number; readonly maxMs: number };
-  /** How long handlers may keep the event loop before messages are let in, in ms. */
+  /** How long handlers may block the event loop. */
   readonly sliceMs: number;
-  /** Default the system's. */
   readonly clock?: Clock;
-  /** Randomness of pauses in [0, 1). Default `Math.random`. */
+  /** Jitter in [0, 1). Default `Math.random`. */
   readonly random?: () => number;
 }
 
@@ -65,7 +66,6 @@ export class WorkQueue {
     return this.#failures.size;
   }
 
-  /** Looks at a key as soon as possible. */
   add(key: string): void {
     if (this.#running.has(key)) this.#again.add(key);
     else if (!this.#waiting.has(key)) {
@@ -74,34 +74,28 @@ export class WorkQueue {
     }
   }
 
-  /** Looks at a key after a pause, or when it would be looked at anyway if that is earlier. */
+  /** Enqueues a key after a delay, unless it is due sooner anyway. */
   addAfter(key: string, delayMs: number): void {
     const dueMs = this.#clock.monotonicMs() + Math.max(0, delayMs);
     this.#delayed.add(key, dueMs);
-    // Events come many at a time, and mostly for what is due by then anyway.
+    // Events arrive in bursts, so wake the loop only if it would oversleep.
     if (dueMs < this.#waitsUntilMs) this.#wake?.abort();
   }
 
-  /** Starts no more handlers until {@link resume}; keys are still taken in. */
+  /** Starts no more handlers until {@link resume}. Keys are still accepted. */
   pause(): void {
     this.#paused = true;
   }
 
-  /** Ends a {@link pause}. */
   resume(): void {
     this.#paused = false;
     this.#wake?.abort();
   }
 
-  /**
-   * Handles keys until the signal aborts, and then waits for the handlers that run.
-   *
-   * @param signal Ends it
-   */
+  /** Handles keys until the signal aborts, then waits for running handlers. */
   async run(signal: AbortSignal): Promise<void> {
     // One listener for all waits: a signal derived for each of them would pile up on one that lives for weeks.
-    const onAbort = () => this.#wake?.abort();
-    signal.addEventListener("abort", onAbort, { once: true });
+    using _ = onAbort(signal, () => this.#wake?.abort());
     const slice = new EventLoopSlice(this.#options.sliceMs);
     while (!signal.aborted) {
       this.#takeDue();
@@ -109,7 +103,6 @@ export class WorkQueue {
       if (slice.isOver) await slice.renew();
       else await this.#untilWork();
     }
-    signal.removeEventListener("abort", onAbort);
     await Promise.all(this.#running.values());
   }
 
@@ -126,9 +119,9 @@ export class WorkQueue {
     const [key] = this.#waiting;
     if (key === undefined) return;
     this.#waiting.delete(key);
-    // The handler says anew when the key must be looked at.
+    // The handler's result replaces any earlier delay.
     this.#delayed.delete(key);
-    // Registered before the handler's own code runs, so that what it adds counts as added meanwhile.
+    // Mark the key as running before the handler starts, in case the handler adds it again.
     const started = Promise.withResolvers<void>();
     this.#running.set(key, started.promise.then(() => this.#handle(key)));
     started.resolve();
@@ -144,7 +137,7 @@ export class WorkQueue {
       this.#failures.set(key, failures);
       this.#options.onError(key, error, failures);
       const { retry, random } = this.#options;
-      this.addAfter(key, backoffMs(failures - 1, { ...retry, ...(random === undefined ? {} : { random }) }));
+      this.addAfter(key, backoffMs(failures - 1, defined({ ...retry, random })));
     } finally {
       this.#running.delete(key);
       if (this.#again.delete(key)) this.#waiting.add(key);
@@ -158,19 +151,10 @@ export class WorkQueue {
     this.#wake = wake;
     const dueMs = this.#delayed.nextDueMs;
     this.#waitsUntilMs = dueMs ?? Number.POSITIVE_INFINITY;
-    try {
-      if (dueMs === undefined) await aborted(wake.signal);
-      else await this.#clock.sleep(dueMs - this.#clock.monotonicMs(), wake.signal);
-    } catch {
-      // Woken.
-    } finally {
-      this.#wake = undefined;
-    }
+    if (dueMs === undefined) await aborted(wake.signal);
+    else await pause(this.#clock, dueMs - this.#clock.monotonicMs(), wake.signal);
+    this.#wake = undefined;
   }
-}
-
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 }
 
 interface Entry<K> {
@@ -178,16 +162,15 @@ interface Entry<K> {
   readonly key: K;
 }
 
-/** Stale entries that are let be before the heap is built anew. */
+/** Stale entries tolerated before the heap is rebuilt. */
 const SLACK = 1_024;
 
-/** Keys by due time. */
+/** Keys by due time, each at most once. A binary heap keeps every call logarithmic. */
 export class DelayQueue<K> {
-  /** The truth; an entry of the heap that differs from it is stale. */
+  /** Authoritative: a heap entry that disagrees with it is stale. */
   readonly #due = new Map<K, number>();
   #heap: Entry<K>[] = [];
 
-  /** Number of keys. */
   get size(): number {
     return this.#due.size;
   }
@@ -198,7 +181,7 @@ export class DelayQueue<K> {
     return this.#heap[0]?.dueMs;
   }
 
-  /** Makes a key due at a time, or at its own if that is earlier. */
+  /** A key that is already due earlier keeps its time. */
   add(key: K, dueMs: number): void {
     const known = this.#due.get(key);
     if (known !== undefined && known <= dueMs) return;
@@ -207,7 +190,6 @@ export class DelayQueue<K> {
     if (this.#heap.length > 2 * this.#due.size + SLACK) this.#rebuild();
   }
 
-  /** Forgets a key. */
   delete(key: K): void {
     this.#due.delete(key);
   }

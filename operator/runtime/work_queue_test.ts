@@ -117,7 +117,7 @@ Deno.test("an event does not wait for the pause after a failure", async () => {
   });
 });
 
-Deno.test("a handler says when to look again; an event in between replaces that", async () => {
+Deno.test("a handler says when to requeue; an event in between replaces that", async () => {
   const atMs: number[] = [];
   const clockOf: { clock?: FakeClock } = {};
   const handle = () => {

@@ -21,7 +21,7 @@ import {
 } from "../../fleet/tasks/targets.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { type DeviceRecord, holdDocument } from "../devices/fleet_cache.ts";
-import { Interner } from "../runtime/interner.ts";
+import { Interner } from "../runtime/documents.ts";
 import type { GroupAnswers } from "../devices/group_source.ts";
 import type { TaskContext } from "./context.ts";
 
@@ -99,7 +99,7 @@ async function selectedDevices(
   const selected = new Map<string, Device>();
   // It fails closed: nobody is selected.
   if (targetSelector.matchExpressions !== undefined) return selected;
-  const since = fleet.toldVersion;
+  const since = fleet.watchedVersion;
   const changed = new Map<string, Pick<DeviceRecord, "device" | "deviceProblem">>();
   await store.changes("Device", { since, notOlderThan: resourceVersion }, (event) => {
     if (event.kind === "put") {

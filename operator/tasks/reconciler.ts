@@ -25,7 +25,7 @@ import {
 } from "../../fleet/tasks/run_state.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { writeStatus, WriteThrottle } from "../runtime/status_write.ts";
+import { StatusWriter } from "../runtime/status_write.ts";
 import { type RequeueMs, soonest, type TaskContext } from "./context.ts";
 import { EndedRuns } from "./ended_runs.ts";
 import { type ReleasedRun, releaseWave, removeIntent } from "./intents.ts";
@@ -44,14 +44,14 @@ type StatusChange = Pick<RunStatusFacts, "phase" | "reason"> & Partial<RunStatus
 
 export class RunReconciler {
   readonly #context: TaskContext;
-  readonly #throttle: WriteThrottle;
+  readonly #writer: StatusWriter<"TaskRun">;
   readonly #planner: Planner;
   readonly #active = new Map<string, ActiveRun>();
   readonly #ended: EndedRuns;
 
   constructor(context: TaskContext) {
     this.#context = context;
-    this.#throttle = new WriteThrottle(context.statusWriteIntervalMs, context.clock);
+    this.#writer = new StatusWriter("TaskRun", context, (written) => context.runs.refresh(written));
     this.#planner = new Planner(context);
     this.#ended = new EndedRuns(context);
   }
@@ -218,24 +218,16 @@ export class RunReconciler {
   /** Reports what is holding up planning, on a best-effort basis: the cause may be an unreachable broker. */
   async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
     // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
-    if (run.status?.phase === "Running" || this.#throttle.waitMs(run.metadata.uid) > 0) return;
-    this.#throttle.mark(run.metadata.uid);
+    if (run.status?.phase === "Running" || this.#writer.throttle.waitMs(run.metadata.uid) > 0) return;
+    this.#writer.throttle.mark(run.metadata.uid);
     await this.#writeNow(run, { phase: "Planning", ...why }).catch(() => null);
   }
 
   /** Writes the counts if they changed, subject to the throttle. */
   async #reportRunning(run: TaskRun, { progress }: ActiveRun, lastError = progress.lastError): Promise<RequeueMs> {
-    const { runs, store } = this.#context;
     const { canaries, others } = progress.counts;
     const next = this.#status(run, { phase: "Running", reason: runningReason(canaries, others), lastError });
-    return await writeStatus<"TaskRun">({
-      name: run.metadata.uid,
-      stored: run.status,
-      next,
-      throttle: this.#throttle,
-      write: () => store.replaceStatus("TaskRun", run.metadata.name, next, run.metadata.resourceVersion),
-      onWritten: (written) => runs.refresh(written),
-    });
+    return await this.#writer.write(run, next);
   }
 
   async #end(run: TaskRun, end: StatusChange): Promise<RequeueMs> {

@@ -43,7 +43,7 @@ function testBothSources(test: RegisterTest): void {
     const make = (world: GroupsWorld) =>
       kind === "bucket" ? new BucketGroupSource({ bus: world.bus, log: world.log }) : deviceSpecGroups;
 
-    test(`${kind} tells the groups that a device was given, and those that it is given then`, async (world) => {
+    test(`${kind} reports the groups that a device was given, and those that it is given then`, async (world) => {
       await world.setGroups(kind, "d1", ["edge", "site:b/2"]);
       await followed(make(world), async ({ source }) => {
         assertEquals(await source.groupsOf(await world.device("d1")), ["edge", "site:b/2"]);
@@ -80,7 +80,7 @@ function testBothSources(test: RegisterTest): void {
       });
     });
 
-    test(`${kind} tells nobody who does not listen any more`, async (world) => {
+    test(`${kind} reports nobody who does not listen any more`, async (world) => {
       await followed(make(world), async ({ source, told }) => {
         await source.groupsOf(await world.device("d1"));
         const other: string[] = [];
@@ -103,7 +103,7 @@ async function codeOf(source: BucketGroupSource, world: GroupsWorld, id = "d1"):
 }
 
 function testWhatIsNotKnown(test: RegisterTest): void {
-  test("before the bucket is read there is an error, and the device is told of when it is", async (world) => {
+  test("before the bucket is read there is an error, and the device is assigned of when it is", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     const source = new BucketGroupSource({ bus: world.bus, log: world.log, catchUpMs: 0 });
     assertEquals(await codeOf(source, world), "E_GROUPS_NOT_READ transient");
@@ -151,7 +151,7 @@ const MALFORMED: Readonly<Record<string, string>> = {
 };
 
 function testMalformed(test: RegisterTest): void {
-  test("a document that cannot be read holds its device alone, and is told once", async (world) => {
+  test("a document that cannot be read holds its device alone, and is reported once", async (world) => {
     await world.setGroups("bucket", "d2", ["edge"]);
     const log = createLogger({ sink: (line) => world.lines.push(line), format: "json" });
     await followed(new BucketGroupSource({ bus: world.bus, log }), async ({ source, told }) => {
@@ -198,7 +198,7 @@ function testMalformed(test: RegisterTest): void {
 }
 
 function testLoss(test: RegisterTest): void {
-  test("an outage is an error, never what was known before it; then what changed meanwhile is told", async (world) => {
+  test("an outage is an error, never what was known before it; then what changed meanwhile is reported", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     await world.setGroups("bucket", "d2", ["edge"]);
     const [d1, d2] = [await world.device("d1"), await world.device("d2")];
@@ -209,14 +209,14 @@ function testLoss(test: RegisterTest): void {
       const error = await waitUntil("the error", () => source.groupsOf(d1).then(() => null, (error) => error));
       assertEquals((error as FleetError).code, "E_GROUPS_NOT_READ");
       await world.endOutage();
-      // Waits until it is read again, and tells who asked in vain.
+      // Waits until it is read again, and reports the failed lookups.
       assertEquals(await source.groupsOf(d1), ["edge"]);
       assertEquals(await source.groupsOf(d2), ["edge"]);
       assertEquals(told, ["d1"]);
     });
   });
 
-  test("a bucket that is lost is an error; one that is made anew is what it holds", async (world) => {
+  test("a bucket that is lost is an error; one that is made again is what it holds", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     await world.setGroups("bucket", "d2", ["edge"]);
     const [d1, d2] = [await world.device("d1"), await world.device("d2")];

@@ -16,7 +16,7 @@ export function documentOf(groups: readonly string[], sizeBytes = 0): Uint8Array
   return bytes(JSON.stringify({ schema: 1, groups }).padEnd(sizeBytes));
 }
 
-/** Devices whose groups stand in their resources, or in the bucket. */
+/** Devices whose groups are in their resources, or in the bucket. */
 export class GroupsWorld {
   /** What was logged. */
   readonly lines: string[] = [];
@@ -70,7 +70,7 @@ export class GroupsWorld {
   }
 }
 
-/** Follows a source while a test runs; `told` are the devices whose change was told. */
+/** Follows a source while a test runs; `told` are the devices whose change was reported. */
 export async function followed<S extends GroupSource>(
   source: S,
   body: (use: { source: S; told: string[] }) => Promise<void>,

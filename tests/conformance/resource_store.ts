@@ -292,7 +292,7 @@ function testReads(test: RegisterTest): void {
 }
 
 function testChanges(test: RegisterTest): void {
-  test("changes() tells of everything, or of what a watch has not told yet", async (store, world) => {
+  test("changes() reports everything, or of what a watch has not told yet", async (store, world) => {
     made(await store.create("Device", device("d1")));
     const d2 = made(await store.create("Device", device("d2")));
     const told = made(await store.create("Device", device("d3")));
@@ -311,7 +311,7 @@ function testChanges(test: RegisterTest): void {
     assertEquals([...(await changes(null)).keys()].sort(), ["d1", "d2", "d3", ...unreadable]);
     await store.delete("Device", "d1");
     const found = await changes(told.metadata.resourceVersion);
-    // What was told last may come again.
+    // What was reported last may come again.
     found.delete("d3");
     assertEquals([...found.keys()].sort(), ["d1", "d2", ...unreadable]);
     assertEquals([found.get("d1"), found.get("d2")], ["delete", changed]);
@@ -327,7 +327,7 @@ function testChanges(test: RegisterTest): void {
 }
 
 function testWatch(test: RegisterTest): void {
-  test("a watch tells what is there, then every change, of its own kind only", async (store) => {
+  test("a watch reports what is there, then every change, of its own kind only", async (store) => {
     made(await store.create("Device", device("d1")));
     made(await store.create("Device", device("gone")));
     await store.delete("Device", "gone");
@@ -350,7 +350,7 @@ function testWatch(test: RegisterTest): void {
     await events.end();
   });
 
-  test("a watch tells of documents that cannot be read, and goes on", async (store, world) => {
+  test("a watch reports documents that cannot be read, and goes on", async (store, world) => {
     if (world.corrupt === undefined) return;
     await world.corrupt("Device", "d1");
     const events = new EventTaker(store, "Device");

@@ -5,10 +5,11 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { Bus } from "../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { resourceKey } from "../../fleet/stores/resource_document.ts";
+import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
+import type { Bus } from "../../lib/bus/port.ts";
 
 /** An empty store. */
 export interface StoreWorld {
@@ -43,10 +44,10 @@ export async function embeddedWorld(bus: Bus, close: () => Promise<void>): Promi
 /** Takes events of a watch one by one, as short text. */
 export class EventTaker {
   readonly #abort = new AbortController();
-  readonly #events: AsyncIterator<StoreEvent<ResourceKind>>;
+  readonly #events: AsyncIterator<ResourceEvent<ResourceKind>>;
 
   constructor(store: ResourceStore, kind: ResourceKind) {
-    this.#events = store.watch(kind, this.#abort.signal)[Symbol.asyncIterator]();
+    this.#events = watchResources(store, kind, this.#abort.signal)[Symbol.asyncIterator]();
   }
 
   /** The next event: `put <name> <generation>`, `delete <name>`, `malformed <name>`, `current`. */

@@ -9,7 +9,7 @@ import { SYSTEM_UPGRADE_REASONS } from "../../contracts/system_upgrade.ts";
 import { TASK_RUN_REASONS } from "../../contracts/task_run.ts";
 import { UPGRADE_REASONS } from "../../contracts/upgrade_reasons.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
-import { RUN_STEPS } from "../../fleet/tasks/run_state.ts";
+import { CONDITION_REASONS } from "../../fleet/conditions.ts";
 import { UPDATER_FAILURES } from "../../updater/system_upgrade/failure_class.ts";
 import { readWirePages } from "./wire_pages.ts";
 
@@ -43,26 +43,11 @@ Deno.test("docs/wire/ explains every reason of a device's release", () => {
   assertEquals(documented("desired reasons"), [...DESIRED_REASONS]);
 });
 
-Deno.test("docs/wire/ lists every condition with its reasons", async () => {
-  const texts = await Promise.all(
-    [
-      "fleet/accepted_condition",
-      "fleet/releases/release_status",
-      "fleet/deployments/deployment_status",
-      "fleet/tasks/run_state",
-      "operator/devices/device_plan",
-    ].map((name) => Deno.readTextFile(new URL(`${name}.ts`, ROOT))),
-  );
-  const device = texts.at(-1) ?? "";
-  const release = texts.slice(0, -1).join();
-  const types = all(release + device, /\btype: "([A-Z]\w+)"/g);
-  assertEquals(documented("conditions").sort(), [...new Set(types)].sort());
-  const written = [...all(release + device, /\breason: "([A-Z]\w+)"/g), ...all(release, /[?:] "([A-Z]\w+)"[ ;]/g)];
-  written.push(...RUN_STEPS);
-  // The statuses of conditions are no reasons.
-  const reasonsOf = (names: string[]) =>
-    [...new Set(names)].filter((name) => !["True", "False", "Unknown"].includes(name)).sort();
-  assertEquals(reasonsOf(documented("conditions", 3)), reasonsOf(written));
+Deno.test("docs/wire/ lists every condition with its reasons", () => {
+  assertEquals(documented("conditions"), Object.keys(CONDITION_REASONS));
+  // The table also mentions statuses, and refers to the reasons of a run instead of repeating them.
+  const listed = documented("conditions", 3).filter((name) => !["True", "False", "Unknown"].includes(name));
+  assertEquals([...listed, ...TASK_RUN_REASONS].sort(), Object.values(CONDITION_REASONS).flat().sort());
 });
 
 Deno.test("docs/wire/ explains every reason of a system upgrade, each with its class", () => {

@@ -122,10 +122,10 @@ Deno.test("fleet-operator has the least permissions: without any one it does not
     for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) {
       said += text;
       // Either is the end of what there is to see.
-      if (/the fleet is read|cannot connect/.test(said)) child.kill("SIGTERM");
+      if (/caches are synced|cannot connect/.test(said)) child.kill("SIGTERM");
     }
     await child.status;
-    return said.includes("the fleet is read") ? null : said;
+    return said.includes("caches are synced") ? null : said;
   });
 });
 

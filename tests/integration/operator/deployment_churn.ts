@@ -1,5 +1,5 @@
 /**
- * Changes to deployments and devices at random, and what every device must be told in the end.
+ * Changes to deployments and devices at random, and what every device must be assigned in the end.
  *
  * @module
  */
@@ -62,7 +62,7 @@ export class DeploymentChurn {
     }
   }
 
-  /** What each device must be told now, by the one rule of placement. */
+  /** What each device must be assigned now, by the one rule of placement. */
   async wanted(): Promise<Map<string, string[]>> {
     const deployments = await this.#world.store.list("FleetDeployment");
     const devices = await this.#world.store.list("Device");
@@ -73,7 +73,7 @@ export class DeploymentChurn {
     }));
   }
 
-  /** Waits until every device is told that, and every deployment counts its targets. */
+  /** Waits until every device is assigned that, and every deployment counts its targets. */
   async settled(): Promise<void> {
     const wanted = await this.wanted();
     for (const [id, entries] of wanted) await this.#world.untilTold(id, entries, 60_000);

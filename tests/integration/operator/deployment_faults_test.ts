@@ -3,7 +3,6 @@ import { BUCKET_SPECS, BUCKETS, desiredEntryKey, generationKey } from "../../../
 import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { GroupSource } from "../../../operator/devices/group_source.ts";
-import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FaultyBus } from "../../fakes/faulty_bus.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
@@ -97,7 +96,7 @@ test("a resource store that was lost removes nothing; what is applied again take
   await makeDevice(world, "d1", []);
   await world.rest();
   assertEquals(await world.told("d1"), { entries: ["db 1", "web 1"], count: 2 });
-  assert(world.lines.some((line) => line.includes("entries of deployments that nobody knows stay")));
+  assert(world.lines.some((line) => line.includes("keeping entries whose deployment is unknown")));
   await world.groups("d1", ["edge"]);
   await world.deployment("web");
   await waitUntil(
@@ -140,7 +139,7 @@ async function runWithFault(nth: number, fault: "applied" | "not-applied"): Prom
   await withMemoryWorld(async (world, broker) => {
     const bus = new FaultyBus(broker.connect(), nth, fault);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-    await world.operator({ deploymentWrites: new StoredDeploymentWrites(store, (name) => bus.bucket(name)) });
+    await world.operator({ bus, store });
     await makeDevice(world, "d1");
     await world.deployment("web");
     world.workloads("d1");

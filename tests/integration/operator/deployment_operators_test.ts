@@ -81,7 +81,7 @@ testOnNats("a process that is killed again and again leaves nothing that a devic
   await withConfig({ nats: { servers: [server.url] }, fleetSize: 1_000, bounds }, async (path) => {
     for (let life = 0; life < 6; life++) {
       const operator = new OperatorProcess(["--config", path]);
-      await waitUntil("the operator", () => operator.stderr.includes("the fleet is read"));
+      await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
       for (let step = 0; step < 8; step++) await churn.step();
       // Somewhere among the writes of what has just changed, each of which takes a part of a millisecond.
       const untilMs = performance.now() + random() * 20;
@@ -90,7 +90,7 @@ testOnNats("a process that is killed again and again leaves nothing that a devic
     }
     const operator = new OperatorProcess(["--config", path]);
     // The life before may have written everything; this one listens to no signal yet.
-    await waitUntil("the operator", () => operator.stderr.includes("the fleet is read"));
+    await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
     await churn.settled();
     const wanted = await churn.wanted();
     await waitUntil(

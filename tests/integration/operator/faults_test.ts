@@ -4,7 +4,6 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
-import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
 import { BucketGroupSource, type GroupSource } from "../../../operator/devices/group_source.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { type Fault, FaultyBus } from "../../fakes/faulty_bus.ts";
@@ -90,11 +89,7 @@ async function runWithFault(nth: number, fault: Fault): Promise<number> {
     });
     const bus = new FaultyBus(broker.connect(), nth, fault);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-    const operator = {
-      bus,
-      store,
-      writes: new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent)),
-    };
+    const operator = { bus, store };
     await world.operator(operator);
     await world.groups("d1", ["edge"]);
     await world.untilRelease("stable", { targets: 1, failed: 1 });
@@ -140,7 +135,7 @@ async function failUnseen(nth: number, fault: Fault): Promise<number> {
     await world.release("stable", { version: "1.2.0" });
     const bus = new FaultyBus(broker.connect(), nth, fault);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-    await world.operator({ bus, store, writes: new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent)) });
+    await world.operator({ bus, store });
     const { status } = await world.untilDevice("d1", ({ desiredReason }) => desiredReason === "UpToDate");
     assertEquals(status?.failedIdentities, [device.executed[0]?.releaseIdentity], `write ${nth} ${fault}`);
     assertEquals(device.executed.length, 2);
@@ -169,7 +164,7 @@ Deno.test("a connection that was given up is replaced by another one", async () 
     },
     log: createLogger({ sink: (line) => lines.push(line), format: "json" }),
   }, ending.signal);
-  const isRead = () => lines.filter((line) => line.includes("the fleet is read")).length;
+  const isRead = () => lines.filter((line) => line.includes("caches are synced")).length;
   await waitUntil("the fleet", () => isRead() === 1);
   made[0]?.emit({ kind: "closed" });
   await waitUntil("the fleet again", () => isRead() === 2);

@@ -22,8 +22,6 @@ import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { Operator, type OperatorOptions } from "../../../operator/operator.ts";
-import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
-import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { ResourceOf } from "../../../fleet/stores/port.ts";
 import { DyingBus } from "../../fakes/dying_bus.ts";
@@ -81,8 +79,6 @@ export class OperatorWorld {
       admin: bus,
       buckets: { specs: BUCKET_SPECS, fleetSize: 1_000, replicas: 1 },
       store,
-      writes: new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent)),
-      deploymentWrites: new StoredDeploymentWrites(store, (name) => bus.bucket(name)),
       groups: deviceSpecGroups,
       bounds: TEST_BOUNDS,
       statusWriteIntervalMs: 20,
@@ -106,12 +102,7 @@ export class OperatorWorld {
     const bus = new DyingBus(await this.#broker.connect(), nth, isApplied);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
     this.#ending.signal.addEventListener("abort", () => void bus.close(), { once: true });
-    const stop = await this.operator({
-      bus,
-      store,
-      writes: new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent)),
-      deploymentWrites: new StoredDeploymentWrites(store, (name) => bus.bucket(name)),
-    });
+    const stop = await this.operator({ bus, store });
     return {
       bus,
       stop: async () => {
@@ -181,7 +172,7 @@ export class OperatorWorld {
     await this.until("FleetDeployment", name, (resource) => hasFigures(resource.status, figures), timeoutMs);
   }
 
-  /** What a device is told, as `name generation` in order of name, and the count of its generation; null without one. */
+  /** What a device is assigned, as `name generation` in order of name, and the count of its generation; null without one. */
   async told(id: string): Promise<{ entries: string[]; count: number | null }> {
     const entries: string[] = [];
     let count: number | null = null;
@@ -194,12 +185,12 @@ export class OperatorWorld {
     return { entries: entries.sort(), count };
   }
 
-  /** Whether a device is told exactly this, by entries that its generation counts. */
+  /** Whether a device is assigned exactly this, by entries that its generation counts. */
   async isTold(id: string, entries: readonly string[]): Promise<boolean> {
     return isTold(await this.told(id), entries);
   }
 
-  /** Waits until a device is told exactly this, by entries that its generation counts. */
+  /** Waits until a device is assigned exactly this, by entries that its generation counts. */
   async untilTold(id: string, entries: readonly string[], timeoutMs?: number): Promise<void> {
     let last: unknown = null;
     try {
@@ -241,7 +232,7 @@ export class OperatorWorld {
     await this.until("AgentRelease", name, ({ status }) => hasFigures(status, figures));
   }
 
-  /** The attempt that stands in a device's intent key. */
+  /** The attempt that is in a device's intent key. */
   async intent(id: string): Promise<AgentUpgradeAttempt | null> {
     const entry = await (await this.bus.bucket(BUCKETS.upgradeIntent)).get(id);
     return entry === null ? null : decodeBytes(agentUpgradeAttempt, entry.value, 100_000);

@@ -21,7 +21,7 @@ Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends wit
       const operator = new OperatorProcess(["--config", path]);
       await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
       await server.restart();
-      await waitUntil("the operator", () => operator.stderr.includes("the fleet is read"));
+      await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
       const bus = await connect(server.url);
       await new ScriptedDevice(bus, "d1").publishInfo();
       const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));

@@ -1,17 +1,16 @@
+import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { DyingBus } from "../../fakes/dying_bus.ts";
+import { testOnNats } from "./nats_world.ts";
+import { TaskWorld } from "./task_world.ts";
+
 /**
  * Operators that are killed between any two writes of a run, and several of them at once: the run ends as if there had
  * been one that lived, and no device gets its intent twice.
  */
 import { assert, assertEquals } from "@std/assert";
-import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
-import { StoredDeploymentWrites } from "../../../operator/deployments/deployment_writes.ts";
-import { StoreWrites } from "../../../operator/devices/fleet_writes.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { DyingBus } from "../../fakes/dying_bus.ts";
-import { testOnNats } from "./nats_world.ts";
-import { TaskWorld } from "./task_world.ts";
 
 const TASK_BUCKETS: ReadonlySet<BucketName> = new Set([
   BUCKETS.taskPlan,
@@ -35,13 +34,7 @@ async function operateUntilKilled(
   const { world } = tasks;
   const bus = new DyingBus(await world.connect(), nth, isApplied, (...write) => isOfRun(metadata, ...write));
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-  const bucket = (name: BucketName) => bus.bucket(name);
-  const stop = await world.operator({
-    bus,
-    store,
-    writes: new StoreWrites(store, () => bucket(BUCKETS.upgradeIntent)),
-    deploymentWrites: new StoredDeploymentWrites(store, bucket),
-  });
+  const stop = await world.operator({ bus, store });
   const isKilled = await Promise.race([bus.dead.then(() => true), done.then(() => false)]);
   const stopped = stop();
   await bus.close();

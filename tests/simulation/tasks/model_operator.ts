@@ -12,7 +12,7 @@ import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
 import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
-import { Interner } from "../../../operator/runtime/interner.ts";
+import { Interner } from "../../../operator/runtime/documents.ts";
 import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import type { TaskContext } from "../../../operator/tasks/context.ts";
 import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
@@ -100,8 +100,8 @@ export class ModelOperator {
       const id = device.metadata.name;
       there.add(id);
       this.#fleet.putDevice(device);
-      const version = Math.max(Number(this.#fleet.toldVersion), Number(device.metadata.resourceVersion));
-      this.#fleet.toldVersion = String(version);
+      const version = Math.max(Number(this.#fleet.watchedVersion), Number(device.metadata.resourceVersion));
+      this.#fleet.watchedVersion = String(version);
       // A source that fails tells nothing: what was told stays.
       await this.#groups.groupsOf(device).then((groups) => this.#cachedGroups.set(id, groups), () => {});
     }

@@ -6,7 +6,7 @@ import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
-import { Interner } from "../../../operator/runtime/interner.ts";
+import { Interner } from "../../../operator/runtime/documents.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
 import { MemoryBroker } from "../../fakes/memory_bus.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
@@ -42,7 +42,7 @@ async function planner(devices: readonly string[]) {
     const created = await store.create("Device", { name, labels, spec: { groups: ["edge"] } });
     if (created.ok) {
       fleet.putDevice(created.resource);
-      fleet.toldVersion = created.resource.metadata.resourceVersion;
+      fleet.watchedVersion = created.resource.metadata.resourceVersion;
     }
     await say(name, CAPABLE);
   }

@@ -4,76 +4,72 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { silentLogger } from "../../lib/log.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
 import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
 import { ScriptedDevice } from "../../tests/fakes/scripted_device.ts";
 import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
-import { Interner } from "../runtime/interner.ts";
-import { WriteThrottle } from "../runtime/status_write.ts";
-import { DeviceReconciler, type DeviceReconcilerOptions } from "./device_reconciler.ts";
+import { Releases } from "../releases/releases.ts";
+import { Interner } from "../runtime/documents.ts";
+import { observing } from "../runtime/observe.ts";
+import { Devices, type DevicesContext } from "./devices.ts";
 import { type DeviceBucket, FleetCache, holdDocument } from "./fleet_cache.ts";
-import { type FleetWrites, StoreWrites } from "./fleet_writes.ts";
-import { deviceSpecGroups } from "./group_source.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30_000, staleAfterMs: 120_000, lostAfterMs: 1_000_000 };
 const RELEASE = release({ name: "stable" });
 
-/** A reconciler over buckets in memory; its view is what a test reads into it, its writes are listed in order. */
+/** A reconciler over buckets in memory; its cache is what a test reads into it, its writes are listed in order. */
 class World {
   readonly clock = new FakeClock();
-  readonly view = new FleetCache();
+  readonly cache = new FleetCache();
   readonly order: string[] = [];
   readonly store: EmbeddedStore;
-  readonly reconciler: DeviceReconciler;
+  readonly reconciler: Devices;
   readonly bus: MemoryBus;
-  readonly options: DeviceReconcilerOptions;
+  readonly options: DevicesContext;
+  readonly #operator: FakeOperatorContext;
   readonly #interner = new Interner();
 
-  private constructor(bus: MemoryBus, store: EmbeddedStore) {
+  private constructor(bus: MemoryBus, resources: KvBucket) {
     this.bus = bus;
-    this.store = store;
-    this.options = {
-      view: this.view,
-      store,
-      bucket: (name) => bus.bucket(name),
-      writes: this.#listed(new StoreWrites(store, () => bus.bucket(BUCKETS.upgradeIntent))),
-      groups: deviceSpecGroups,
-      time: { nowMs: () => this.clock.nowMs(), watchedSinceMs: 0 },
-      throttle: new WriteThrottle(1_000, this.clock),
-      bounds: BOUNDS,
-      interner: this.#interner,
+    this.store = new EmbeddedStore(resources);
+    const { context } = this.#operator = new FakeOperatorContext({
+      fleet: this.cache,
+      store: new EmbeddedStore(this.#listed(resources)),
+      bucket: async (name) => this.#listed(await bus.bucket(name)),
       clock: this.clock,
-      onRelease: () => {},
-      onPlacement: () => {},
-      log: silentLogger,
-    };
-    this.reconciler = new DeviceReconciler(this.options);
+    });
+    this.options = { ...context, bounds: BOUNDS, releases: new Releases(context, () => {}), onPlacement: () => {} };
+    this.reconciler = new Devices(this.options);
   }
 
   static async open(): Promise<World> {
     const bus = new MemoryBroker().connect();
     await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
-    return new World(bus, new EmbeddedStore(await bus.bucket(BUCKETS.resources)));
+    return new World(bus, await bus.bucket(BUCKETS.resources));
   }
 
-  #listed(writes: FleetWrites): FleetWrites {
+  #listed(bucket: KvBucket): KvBucket {
+    const isIntent = bucket.name === BUCKETS.upgradeIntent;
     const listed = <T>(name: string, work: () => Promise<T>): Promise<T> => {
       this.order.push(name);
       return work();
     };
     return {
-      observing: false,
-      createDevice: (id) => listed("create", () => writes.createDevice(id)),
-      writeAttempt: (content, revision) => listed("attempt", () => writes.writeAttempt(content, revision)),
-      withdrawAttempt: (id, revision) => listed("withdraw", () => writes.withdrawAttempt(id, revision)),
-      writeDeviceStatus: (device, status) => listed("status", () => writes.writeDeviceStatus(device, status)),
-      writeReleaseStatus: (target, status) => listed("release", () => writes.writeReleaseStatus(target, status)),
+      name: bucket.name,
+      get: (key) => bucket.get(key),
+      snapshot: (...args) => bucket.snapshot(...args),
+      watch: (...args) => bucket.watch(...args),
+      put: () => Promise.reject(new Error("every write must be a compare-and-set")),
+      create: (...args) => listed(isIntent ? "attempt" : "create", () => bucket.create(...args)),
+      update: (...args) => listed(isIntent ? "attempt" : "status", () => bucket.update(...args)),
+      delete: (...args) => listed("withdraw", () => bucket.delete(...args)),
     };
   }
 
-  /** A device in the group `edge` whose info stands in its bucket. */
+  /** A device in the group `edge` whose info is in its bucket. */
   async device(id: string): Promise<ScriptedDevice> {
     const device = new ScriptedDevice(this.bus, id);
     await device.publishInfo();
@@ -81,7 +77,7 @@ class World {
     return device;
   }
 
-  /** Stores a release, and tells the view of it. */
+  /** Stores a release, and caches it. */
   async release({ metadata: { name }, spec }: AgentRelease): Promise<void> {
     const input = { name, labels: {}, spec };
     const present = await this.store.get("AgentRelease", name);
@@ -89,20 +85,19 @@ class World {
       ? await this.store.create("AgentRelease", input)
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
-    this.view.putRelease(written.resource);
-    this.reconciler.forget(name);
+    this.#operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
   }
 
-  /** Brings the view up to date, as the watches do. */
+  /** Brings the cache up to date, as the watches do. */
   async see(
     id: string,
     buckets: readonly DeviceBucket[] = [BUCKETS.deviceInfo, BUCKETS.upgradeStatus, BUCKETS.upgradeIntent],
   ): Promise<void> {
     const device = await this.store.get("Device", id);
-    if (device !== null) this.view.putDevice(device);
+    if (device !== null) this.cache.putDevice(device);
     for (const name of buckets) {
       const entry = await (await this.bus.bucket(name)).get(id);
-      this.view.putDocument(name, id, entry === null ? null : holdDocument(name, entry, this.#interner));
+      this.cache.putDocument(name, id, entry === null ? null : holdDocument(name, entry, this.#interner));
     }
   }
 
@@ -139,7 +134,7 @@ Deno.test("a device info makes the resource, once", async () => {
   assertEquals(world.order, ["create", "status"]);
 });
 
-Deno.test("an attempt is written before the status that tells of it", async () => {
+Deno.test("an attempt is written before the status that reports it", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   await world.device("d1");
@@ -149,7 +144,7 @@ Deno.test("an attempt is written before the status that tells of it", async () =
   assertEquals((await world.store.get("Device", "d1"))?.status?.desiredReason, "Pending");
 });
 
-Deno.test("a failed identity is stored before the attempt that overwrites the status that told it", async () => {
+Deno.test("a failed identity is stored before the attempt that overwrites the status that reported it", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   await world.attempted("d1", "failed");
@@ -179,12 +174,12 @@ Deno.test("an attempt waits as long as the status that must come first does", as
   assertEquals([world.order, await world.intentVersion("d1")], [["status", "status", "attempt"], "1.2.0"]);
 });
 
-Deno.test("what stands in the buckets decides, not a watch that lags behind", async () => {
+Deno.test("what is in the buckets decides, not a watch that lags behind", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   const device = await world.device("d1");
   await world.see("d1");
-  // The device has reached the version by other means, and the watch has not told it yet.
+  // The device has reached the version by other means, and the watch has not reported it yet.
   device.version = "1.1.0";
   await device.publishInfo();
   await world.reconciler.reconcile("d1");
@@ -192,7 +187,7 @@ Deno.test("what stands in the buckets decides, not a watch that lags behind", as
   assertEquals(await world.intentVersion("d1"), null);
 });
 
-Deno.test("what was taken back begins nothing, whatever the watch has told", async () => {
+Deno.test("what was revoked starts nothing, whatever the watch has reported", async () => {
   for (const what of ["release", "groups in the resource", "groups elsewhere", "device"]) {
     const world = await World.open();
     await world.release(RELEASE);
@@ -207,9 +202,7 @@ Deno.test("what was taken back begins nothing, whatever the watch has told", asy
       assert((await world.store.replace("Device", input, device.metadata.resourceVersion)).ok);
     }
     const groups = scriptedGroups(() => Promise.resolve(["edge"]), () => Promise.resolve([]));
-    const reconciler = what === "groups elsewhere"
-      ? new DeviceReconciler({ ...world.options, groups })
-      : world.reconciler;
+    const reconciler = what === "groups elsewhere" ? new Devices({ ...world.options, groups }) : world.reconciler;
     assertEquals([await reconciler.reconcile("d1"), world.order], [LOST_RACE_PAUSE_MS, []], what);
   }
 });
@@ -219,7 +212,6 @@ Deno.test("an attempt that another operator has just written is kept", async () 
   await world.release(RELEASE);
   await world.device("d1");
   await world.see("d1");
-  const other = new StoreWrites(world.store, () => world.bus.bucket(BUCKETS.upgradeIntent));
   const [artifact] = RELEASE.spec.artifacts;
   assert(artifact !== undefined);
   const target = releaseTarget(RELEASE, artifact.arch, artifact.form);
@@ -233,28 +225,32 @@ Deno.test("an attempt that another operator has just written is kept", async () 
     releaseIdentity: target.identity,
     releaseRevision: 1,
   };
-  await other.writeAttempt(content, null);
+  await world.put(
+    BUCKETS.upgradeIntent,
+    "d1",
+    JSON.stringify({ schema: 1, attemptId: crypto.randomUUID(), ...content }),
+  );
   await world.reconciler.reconcile("d1");
   assertEquals(world.order, ["status"]);
 });
 
-Deno.test("a lost race is looked at again soon", async () => {
+Deno.test("a lost race is reconciled again soon", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   await world.device("d1");
   await world.see("d1");
-  const racing = new DeviceReconciler({
+  const racing = new Devices({
     ...world.options,
     bucket: async (name) => {
-      const bucket = await world.bus.bucket(name);
+      const bucket = await world.options.bucket(name);
       if (name !== BUCKETS.upgradeIntent) return bucket;
       const get = async (key: string) => {
         const entry = await bucket.get(key);
-        // Somebody writes between the look and the write.
+        // Somebody writes between the read and the write.
         await world.put(name, key, "{}");
         return entry;
       };
-      return new Proxy(bucket, { get: (target, member) => member === "get" ? get : Reflect.get(target, member) });
+      return { ...bucket, get };
     },
   });
   assertEquals(await racing.reconcile("d1"), LOST_RACE_PAUSE_MS);
@@ -266,12 +262,12 @@ Deno.test("a device whose resource cannot be read is left alone", async () => {
   await world.release(RELEASE);
   await world.device("d1");
   await world.see("d1");
-  world.view.dropDevice("d1", "not JSON");
+  world.cache.dropDevice("d1", "not JSON");
   assertEquals([await world.reconciler.reconcile("d1"), world.order], [null, []]);
   assertEquals([await world.reconciler.reconcile("d2"), world.order], [null, []]);
 });
 
-Deno.test("a write whose outcome is unknown is an error, and the next look finds out", async () => {
+Deno.test("a write whose outcome is unknown is an error, and the next reconcile finds out", async () => {
   for (const outcome of ["applied", "not-applied"] as const) {
     const world = await World.open();
     await world.release(RELEASE);
@@ -291,7 +287,7 @@ Deno.test("an attempt that the device has not taken is withdrawn when no release
   await world.device("d1");
   await world.see("d1");
   await world.reconciler.reconcile("d1");
-  world.view.dropRelease("stable", false);
+  world.cache.dropRelease("stable", false);
   await world.clock.advance(1_000);
   await world.see("d1");
   await world.reconciler.reconcile("d1");
@@ -301,4 +297,16 @@ Deno.test("an attempt that the device has not taken is withdrawn when no release
   await world.see("d1");
   await world.reconciler.reconcile("d1");
   assertEquals(world.order.length, 4);
+});
+
+Deno.test("observe mode prints the attempt that follows a failure, although the failure is never stored", async () => {
+  const world = await World.open();
+  await world.release(RELEASE);
+  await world.attempted("d1", "failed");
+  await world.release(release({ name: "stable", version: "1.2.0", revision: 2 }));
+  await world.see("d1");
+  const writes: string[] = [];
+  const { bus, store } = observing(world, (line) => writes.push(JSON.parse(line).write));
+  await new Devices({ ...world.options, store, bucket: (name) => bus.bucket(name) }).reconcile("d1");
+  assertEquals([writes, await world.intentVersion("d1")], [["writeDeviceStatus", "writeAttempt"], "1.1.0"]);
 });

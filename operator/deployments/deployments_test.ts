@@ -1,0 +1,71 @@
+import { assertEquals } from "@std/assert";
+import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
+import { deployment } from "../../tests/fakes/operator_samples.ts";
+import { DeploymentCache } from "./deployment_cache.ts";
+import { Deployments } from "./deployments.ts";
+
+/** A reconciler whose writes are listed as reason of `Ready` and number of targets. */
+function world() {
+  const [clock, cache, written] = [new FakeClock(), new DeploymentCache(), [] as string[]];
+  let version = 1;
+  const replaceStatus = (_kind: string, name: string, status: FleetDeploymentStatus) => {
+    written.push(`${status.conditions?.[1]?.reason} ${status.targets}`);
+    const resource = deployment({ name });
+    const metadata = { ...resource.metadata, resourceVersion: `w${++version}` };
+    return Promise.resolve({ ok: true, resource: { ...resource, metadata, status } });
+  };
+  const { context } = new FakeOperatorContext({ clock, store: { replaceStatus } as unknown as ResourceStore });
+  const reconciler = new Deployments(context, cache);
+  const assign = (id: string) => {
+    const uid = cache.named("web")?.uid ?? "";
+    cache.putEntry(id, uid, { revision: 1, name: "web", digest: "x", generation: 1 });
+  };
+  return { clock, cache, written, reconciler, assign };
+}
+
+Deno.test("several changes within the interval are one write", async () => {
+  const { clock, reconciler, assign, cache, written } = world();
+  cache.putDeployment(deployment({ name: "web" }));
+  assertEquals(await reconciler.reconcile("web"), null);
+  assign("d1");
+  assertEquals(await reconciler.reconcile("web"), 1_000);
+  assign("d2");
+  await clock.advance(400);
+  assertEquals(await reconciler.reconcile("web"), 600);
+  await clock.advance(600);
+  assertEquals(await reconciler.reconcile("web"), null);
+  assertEquals(await reconciler.reconcile("web"), null);
+  assertEquals(written, ["NoTargets 0", "NotAllReady 2"]);
+});
+
+Deno.test("a new spec counts while its devices are assigned; a start of the operator waits until they were reconciled", async () => {
+  const { clock, reconciler, assign, cache, written } = world();
+  cache.putDeployment(deployment({ name: "web" }));
+  cache.placing.add("web");
+  for (const id of ["d1", "d2"]) {
+    await reconciler.reconcile("web");
+    assign(id);
+    await clock.advance(1_000);
+  }
+  cache.placing.delete("web");
+  await reconciler.reconcile("web");
+  assertEquals(written, ["Placing 0", "Placing 1", "NotAllReady 2"]);
+  cache.placing.add("web");
+  assign("d3");
+  await clock.advance(1_000);
+  assertEquals(await reconciler.reconcile("web"), null);
+  assertEquals(written.length, 3);
+  cache.placing.delete("web");
+  await reconciler.reconcile("web");
+  assertEquals(written.at(-1), "NotAllReady 3");
+});
+
+Deno.test("a deployment that is gone is not written", async () => {
+  const { reconciler, cache, written } = world();
+  cache.putDeployment(deployment({ name: "web" }));
+  cache.dropDeployment("web", true);
+  assertEquals([await reconciler.reconcile("web"), written], [null, []]);
+});

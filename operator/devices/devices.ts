@@ -1,0 +1,300 @@
+/**
+ * The device controller: watches devices and their documents, plans each device, and writes its attempt and status.
+ *
+ * Guarantees:
+ * - Every write is a compare-and-set on what the plan saw, so any number of operators can run.
+ * - An attempt is written only after the device, its groups and the release were re-read and found unchanged.
+ * - A failure is stored in the device's status before a new attempt can overwrite the report of that failure.
+ *
+ * @module
+ */
+import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { bounded, deviceId } from "../../contracts/formats.ts";
+import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import type { LivenessBounds } from "../../fleet/liveness.ts";
+import type { AttemptContent } from "../../fleet/releases/attempt.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Deletion } from "../../lib/informer.ts";
+import type { Releases } from "../releases/releases.ts";
+import type { OperatorContext, Queue } from "../runtime/context.ts";
+import { compareAndSet, documentBytes } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { WriteThrottle } from "../runtime/status_write.ts";
+import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "./device_plan.ts";
+import {
+  DEVICE_BUCKETS,
+  type DeviceBucket,
+  type DeviceRecord,
+  type HeldDocument,
+  holdDocument,
+  type ResourceChange,
+} from "./fleet_cache.ts";
+import { deviceMatchesStore } from "./group_source.ts";
+import { isShared } from "./shared_id.ts";
+
+/** The operator's context, and the controllers that depend on devices. */
+export interface DevicesContext extends OperatorContext {
+  readonly bounds: LivenessBounds;
+  readonly releases: Pick<Releases, "enqueue" | "matchesStore">;
+  /** A device appeared, disappeared, or changed its spec or labels. */
+  readonly onPlacement: (id: string) => void;
+}
+
+/** The group source's answer: names, or an error. */
+interface Groups {
+  readonly names: readonly string[] | null;
+  readonly error?: unknown;
+}
+
+/** Reconciles devices, by id. */
+export class Devices {
+  readonly #context: DevicesContext;
+  readonly #queue: Queue;
+  readonly #throttle: WriteThrottle;
+
+  constructor(context: DevicesContext) {
+    const { bucket, clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
+    this.#throttle = new WriteThrottle(statusWriteIntervalMs, clock);
+    this.#queue = queue("device", (id) => this.reconcile(id));
+    inform(storeSource(store, "Device"), {
+      cachedKeys: () => fleet.idsWhere(({ device, deviceProblem }) => device !== null || deviceProblem !== null),
+      onPut: (entry) => this.#onDevice(entry),
+      onDelete: (id, how) => this.#onDeviceGone(id, how),
+    });
+    for (const name of DEVICE_BUCKETS) {
+      inform(bucketSource(name, () => bucket(name), "*"), {
+        cachedKeys: () => fleet.idsWhere(({ documents }) => documents[name] !== null),
+        onPut: (entry) => this.#onDocument(name, entry),
+        onDelete: (key) => this.#onDocumentGone(name, key),
+      });
+    }
+  }
+
+  enqueue(id: string): void {
+    this.#queue.add(id);
+  }
+
+  /** Enqueues every device: after an outage, silence is counted from the reconnect. */
+  resync(): void {
+    for (const id of this.#context.fleet.deviceIds) this.enqueue(id);
+  }
+
+  #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {
+    const { fleet, foreignWriteSettleMs, malformed } = this.#context;
+    if (resource === undefined) {
+      malformed.report(BUCKETS.resources, id, problem);
+      return this.#uncache(id, problem);
+    }
+    fleet.watchedVersion = resource.metadata.resourceVersion;
+    const change = this.#cache(resource);
+    if (change === "spec") this.enqueue(id);
+    if (change === "status") this.#queue.addAfter(id, foreignWriteSettleMs);
+  }
+
+  #onDeviceGone(id: string, how: Deletion): void {
+    const { fleet, onPlacement } = this.#context;
+    if (how === "deleted") fleet.markDeleted(id);
+    this.#uncache(id, null);
+    this.enqueue(id);
+    onPlacement(id);
+  }
+
+  #onDocument(bucket: DeviceBucket, entry: BusEntry): void {
+    const { fleet, interner, malformed } = this.#context;
+    const id = malformed.decodeKey(bucket, entry.key, deviceId);
+    if (id === undefined) return;
+    const record = fleet.device(id);
+    const before = record?.documents[bucket] ?? null;
+    if (before?.revision === entry.revision && before.receivedAtMs === entry.receivedAtMs) return;
+    const document = holdDocument(bucket, entry, interner);
+    fleet.putDocument(bucket, id, document);
+    malformed.report(bucket, id, document.problem);
+    const sharedIdChanged = document.beat !== undefined && fleet.putBeat(id, document.beat);
+    // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
+    const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
+    if (sharedIdChanged || !isRoutine) this.enqueue(id);
+  }
+
+  #onDocumentGone(bucket: DeviceBucket, key: string): void {
+    const { fleet, malformed, onPlacement } = this.#context;
+    const id = malformed.decodeKey(bucket, key, deviceId);
+    if (id === undefined) return;
+    fleet.putDocument(bucket, id, null);
+    this.enqueue(id);
+    // A deleted device counts as gone only once its info is gone too.
+    if (bucket === BUCKETS.deviceInfo) onPlacement(id);
+  }
+
+  /** See {@link Reconcile}. */
+  async reconcile(id: string): Promise<number | null> {
+    const { fleet, time } = this.#context;
+    const record = fleet.device(id);
+    if (record === undefined || record.deviceProblem !== null) return null;
+    let device = record.device ?? await this.#create(record);
+    if (device === null) return null;
+    const groups = await this.#groups(device);
+    let plan = this.#plan(record.documents, device, groups);
+    if (plan.attempt !== null || plan.withdraw) {
+      const first = plan.statusFirst ? await this.#writeStatus(device, plan.status) : {};
+      if (first.retryMs !== undefined) return first.retryMs;
+      // Writing the status gave the device a new version.
+      device = record.device ?? device;
+      if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
+      plan = this.#plan(record.documents, device, groups);
+    }
+    const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
+    // Thrown last: a failing group source blocks a device's release, but not its status.
+    if (groups.error !== undefined) throw groups.error;
+    return earlier(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
+  }
+
+  /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */
+  async #create({ id, documents }: DeviceRecord): Promise<Device | null> {
+    if (documents[BUCKETS.deviceInfo] === null) return null;
+    const { log, store } = this.#context;
+    // No groups: the device is visible, but gets nothing until a person authorizes it.
+    const written = await store.create("Device", { name: id, labels: {}, spec: { groups: [] } });
+    if (wasObserved(written)) return null;
+    if (written.ok) log.info("device created", { device: id });
+    const device = written.ok ? written.resource : await store.get("Device", id);
+    if (device !== null) this.#cache(device);
+    return device;
+  }
+
+  async #groups(device: Device): Promise<Groups> {
+    const { fleet, groups } = this.#context;
+    try {
+      const names = await groups.groupsOf(device);
+      fleet.putGroups(device.metadata.name, names);
+      return { names };
+    } catch (error) {
+      return { names: null, error };
+    }
+  }
+
+  #plan(documents: DeviceRecord["documents"], device: Device, groups: Groups): DevicePlan {
+    const { bounds, fleet, time } = this.#context;
+    const heartbeat = documents[BUCKETS.deviceHeartbeat];
+    const intent = documents[BUCKETS.upgradeIntent];
+    const facts: DeviceFacts = {
+      nowMs: time.nowMs(),
+      watchedSinceMs: time.watchedSinceMs,
+      device,
+      info: documents[BUCKETS.deviceInfo]?.value ?? null,
+      // Even a malformed heartbeat shows that the device is alive.
+      heartbeat: heartbeat === null ? null : { ...heartbeat.value, receivedAtMs: heartbeat.receivedAtMs },
+      intent: intent === null ? null : { revision: intent.revision, attempt: intent.value },
+      upgrade: documents[BUCKETS.upgradeStatus]?.value ?? null,
+      idIsShared: isShared(fleet.device(device.metadata.name)?.beats),
+      malformed: DEVICE_BUCKETS.flatMap((bucket) => {
+        const problem = documents[bucket]?.problem;
+        return problem === undefined ? [] : [`${bucket}: ${problem}`];
+      }),
+      groups: groups.names,
+      groupsProblem: groups.error === undefined ? undefined : bounded(errorText(groups.error)),
+    };
+    return planDevice(facts, { releases: fleet.releases, unreadable: fleet.unreadableReleases }, bounds);
+  }
+
+  /**
+   * Plans again from fresh reads, then writes or withdraws the attempt if that is still right. Watches of different
+   * buckets are not in step, and a decision must not combine a new status with an old info.
+   *
+   * @param statusObserved Observe mode printed the status that must come first; it will never be stored
+   * @returns false if the device must be reconciled again first
+   */
+  async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
+    const documents = await this.#reread(record);
+    const { attempt, releaseName, statusFirst, withdraw } = this.#plan(documents, device, groups);
+    const revision = documents[BUCKETS.upgradeIntent]?.revision ?? null;
+    if (withdraw && revision !== null) return await this.#withdraw(record.id, revision);
+    if (attempt === null || releaseName === undefined) return true;
+    // The device has just reported a failure, which must be stored before it is overwritten.
+    if (statusFirst && !statusObserved) return false;
+    if (!await deviceMatchesStore(this.#context, record.id, device, groups.names)) return false;
+    if (!await this.#context.releases.matchesStore(releaseName)) return false;
+    return await this.#writeAttempt(attempt, revision, releaseName);
+  }
+
+  /** The result is not cached: the cache must receive documents in the order of their watch. */
+  async #reread(record: DeviceRecord): Promise<DeviceRecord["documents"]> {
+    const { bucket, interner } = this.#context;
+    const read = async <B extends DeviceBucket>(name: B): Promise<HeldDocument<B> | null> => {
+      const entry = await (await bucket(name)).get(deviceKey(record.id));
+      return entry === null ? null : holdDocument(name, entry, interner);
+    };
+    const fresh = {
+      // Status first: a device writes its info before any status that depends on it.
+      [BUCKETS.upgradeStatus]: await read(BUCKETS.upgradeStatus),
+      [BUCKETS.deviceInfo]: await read(BUCKETS.deviceInfo),
+      [BUCKETS.upgradeIntent]: await read(BUCKETS.upgradeIntent),
+    };
+    return { ...record.documents, ...fresh };
+  }
+
+  async #withdraw(id: string, revision: number): Promise<boolean> {
+    const { bucket, fleet, log } = this.#context;
+    const result = await (await bucket(BUCKETS.upgradeIntent)).delete(deviceKey(id), revision);
+    if (!result.ok) return wasObserved(result);
+    log.info("attempt withdrawn", { device: id });
+    fleet.putDocument(BUCKETS.upgradeIntent, id, null);
+    return true;
+  }
+
+  async #writeAttempt(content: AttemptContent, revision: number | null, release: string): Promise<boolean> {
+    const { bucket, fleet, log, time } = this.#context;
+    const { artifact, deviceId: id, releaseIdentity, releaseRevision, targetVersion } = content;
+    const attemptId = crypto.randomUUID();
+    const bytes = documentBytes({ schema: AGENT_UPGRADE_SCHEMA, attemptId, ...content } satisfies AgentUpgradeAttempt);
+    const result = await compareAndSet(await bucket(BUCKETS.upgradeIntent), deviceKey(id), bytes, revision);
+    if (!result.ok) return wasObserved(result);
+    log.info("attempt written", { device: id, release, version: targetVersion, attempt: attemptId });
+    fleet.putDocument(BUCKETS.upgradeIntent, id, {
+      revision: result.revision,
+      receivedAtMs: time.nowMs(),
+      value: { attemptId, targetVersion, artifactSha256: artifact.sha256, releaseIdentity, releaseRevision },
+    });
+    return true;
+  }
+
+  /** @returns `retryMs` if the write was throttled or lost a race */
+  async #writeStatus(device: Device, status: DeviceStatus): Promise<{ retryMs?: number; observed?: true }> {
+    const { store } = this.#context;
+    const { name, resourceVersion } = device.metadata;
+    const retryMs = this.#throttle.waitMs(name);
+    if (retryMs > 0) return { retryMs };
+    this.#throttle.mark(name);
+    const written = await store.replaceStatus("Device", name, status, resourceVersion);
+    if (wasObserved(written)) return { observed: true };
+    const newest = written.ok ? written.resource : await store.get("Device", name);
+    if (newest === null) this.#uncache(name, null);
+    else this.#cache(newest);
+    return written.ok ? {} : { retryMs: this.#throttle.waitMs(name) };
+  }
+
+  #cache(device: Device): ResourceChange {
+    const { fleet, onPlacement, releases } = this.#context;
+    const { change, releases: recounted } = fleet.putDevice(device);
+    for (const name of recounted) releases.enqueue(name);
+    if (change === "spec") onPlacement(device.metadata.name);
+    return change;
+  }
+
+  #uncache(id: string, problem: string | null): void {
+    const { fleet, releases } = this.#context;
+    for (const name of fleet.dropDevice(id, problem)) releases.enqueue(name);
+  }
+}
+
+/** Whether a new heartbeat changes anything that the device's status shows. */
+function affectsStatus(device: Device | null, before: HeldDocument | null, after: HeldDocument): boolean {
+  if (device === null) return false;
+  if (device.status?.liveness !== "Online" || before === null) return true;
+  return before.problem !== after.problem || !sameJson(before.value, after.value);
+}

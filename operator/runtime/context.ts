@@ -1,0 +1,41 @@
+/**
+ * What the operator gives each controller (devices, releases, deployments, tasks). A controller registers its informers
+ * and queues in its constructor; the operator starts, pauses and stops them.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Entry, Handlers, Source } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
+import type { GroupSource } from "../devices/group_source.ts";
+import type { WatchedTime } from "./connection_keeper.ts";
+import type { Interner, MalformedLog } from "./documents.ts";
+import type { Reconcile, WorkQueue } from "./work_queue.ts";
+
+/** A controller's end of a work queue. */
+export type Queue = Pick<WorkQueue, "add" | "addAfter">;
+
+/** Shared by all controllers of one operator. In observe mode the store and the buckets refuse every write. */
+export interface OperatorContext {
+  readonly store: ResourceStore;
+  readonly bucket: (name: BucketName) => Promise<KvBucket>;
+  readonly fleet: FleetCache;
+  readonly groups: GroupSource;
+  readonly time: WatchedTime;
+  readonly interner: Interner;
+  readonly malformed: MalformedLog;
+  /** Minimum time between two status writes of one resource. */
+  readonly statusWriteIntervalMs: number;
+  /** Delay before reacting to a write by another operator, whose caches may be ahead of ours. */
+  readonly foreignWriteSettleMs: number;
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Registers an informer. Sources are first listed one by one, in the order of registration. */
+  readonly inform: <E extends Entry>(source: Source<E>, handlers: Handlers<E>) => void;
+  /** Registers a queue, named `what` in the log. It starts once every informer has synced. */
+  readonly queue: (what: string, reconcile: Reconcile) => Queue;
+}

@@ -1,0 +1,101 @@
+/**
+ * Reading bucket documents into caches, and writing them back. Devices write their own keys, so any document may be
+ * malformed, and a large fleet sends the same values 100,000 times.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS, INTERNED_TEXTS_MAX } from "../../contracts/limits.ts";
+import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
+import type { Logger } from "../../lib/log.ts";
+
+/** A decoded value, or why it is malformed. */
+export type Decoding<T> =
+  | { readonly value: T; readonly problem?: undefined }
+  | { readonly value?: undefined; readonly problem: string };
+
+/** Turns `E_DECODE` into a problem short enough to cache. Other errors pass through. */
+export function tryDecode<T>(decode: () => T): Decoding<T> {
+  try {
+    return { value: decode() };
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return { problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) };
+  }
+}
+
+/** Counts malformed documents, and logs each once per problem. */
+export class MalformedLog {
+  readonly #log: Logger;
+  #count = 0;
+
+  constructor(log: Logger) {
+    this.#log = log;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Does nothing if there is no problem. */
+  report(bucket: BucketName, key: string, problem: string | undefined): void {
+    if (problem === undefined) return;
+    this.#count++;
+    const fields = { bucket, key: key.slice(0, 128), problem };
+    this.#log.state(`malformed ${bucket}/${fields.key}`, "a document cannot be read", fields, "warn");
+  }
+
+  /** Decodes a key. Reports an invalid one and returns undefined. */
+  decodeKey<T>(bucket: BucketName, key: string, decode: (key: string, field: string) => T): T | undefined {
+    const { value, problem } = tryDecode(() => decode(key, "key"));
+    this.report(bucket, key, problem);
+    return value;
+  }
+}
+
+/** Keeps one copy of equal immutable values. */
+export class Interner {
+  // Separate maps: a text from a device could equal the key of an object.
+  readonly #texts = new Map<string, string>();
+  readonly #values = new Map<string, unknown>();
+
+  text(value: string): string {
+    return intern(this.#texts, value, () => value);
+  }
+
+  json<T extends object>(value: T): T {
+    return this.sharedBy(JSON.stringify(value), () => value);
+  }
+
+  /** Calls `make` only for a new key. Keys must be equal if and only if the values are. */
+  sharedBy<T>(key: string, make: () => T): T {
+    return intern(this.#values, key, make) as T;
+  }
+}
+
+function intern<T>(values: Map<string, T>, key: string, make: () => T): T {
+  const known = values.get(key);
+  if (known !== undefined) return known;
+  const value = make();
+  // Bounded, because a device may send new values forever. Past the limit they are simply not shared.
+  if (values.size < INTERNED_TEXTS_MAX) values.set(key, value);
+  return value;
+}
+
+/** Canonical JSON, so that every operator writes the same bytes. */
+export function documentBytes(document: unknown): Uint8Array {
+  return new TextEncoder().encode(canonicalJson(document));
+}
+
+/** Writes a key if it is still at `revision`, or, for null, if it has no value. */
+export function compareAndSet(
+  bucket: KvBucket,
+  key: string,
+  value: Uint8Array,
+  revision: number | null,
+): Promise<WriteResult> {
+  return revision === null ? bucket.create(key, value) : bucket.update(key, value, revision);
+}
