@@ -1,13 +1,13 @@
 #!/bin/sh
-# Sets a device up for Harmony Fleet from a release folder or an https URL that serves one: `install.sh --help`.
+# Sets up a Harmony Fleet device from a release folder or HTTPS URL. See `install.sh --help`.
 #
-# Every change is one rename, or a command that may be repeated; what still has to be restarted is written down before
-# it is changed. So whatever moment this is killed at, the device works, and running it again finishes the work.
+# Every change is an atomic rename or an idempotent command, and a pending restart is recorded before the change that
+# needs it. If the script is killed at any point, the device still works and the next run finishes the job.
 
 set -eu
 umask 022
 LC_ALL=C
-# A plain su leaves out the folders in which the tools for accounts stand.
+# Plain su omits the directories that hold useradd and groupadd.
 PATH=$PATH:/usr/sbin:/sbin
 export LC_ALL PATH
 
@@ -25,72 +25,71 @@ EXIT_BUSY=4
 EXIT_USAGE=64
 EXIT_ENVIRONMENT=75
 
-# The oldest systemd that knows what the updater asks of it.
+# The oldest systemd with all the features that the updater uses.
 SYSTEMD_MIN=245
 
-# Times as in the units: how long the agent may take until it is ready, and the updater's bound on top.
+# The agent unit's start timeout, plus the updater's margin.
 READY_SECONDS=255
-# systemd gives the manager of a user 90 s to stop, and kills it then.
+# systemd gives a user manager 90 s to stop before killing it.
 USER_SECONDS=100
 
 usage() {
   cat <<'EOF'
-usage: install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     set a device up, or mend it
-       install.sh [--from DIR|URL] [OPTIONS]                                      upgrade the updater, keep the rest
+usage: install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     set up or repair a device
+       install.sh [--from DIR|URL] [OPTIONS]                                      upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
 
-Takes a release folder: verifies it against its SHA256SUMS, makes the user fleet-agent, directories, configuration, units
-and links, starts updater and agent, and waits until the agent is READY. Repeat it at will: what is right stays.
+Verifies a release against its SHA256SUMS, creates the fleet-agent user, directories, configuration, units and links,
+starts the updater and the agent, and waits until the agent is READY. It is safe to run again.
 
 release:
-  --from DIR|URL             the release folder, or an https URL that serves it; default: where install.sh stands;
-                             through a pipe it has to be given
-  --sums-sha256 HEX          SHA-256 that the release's SHA256SUMS must have, as ./dev build prints it
-  --form compiled|script     default: compiled where the release has it and the kernel's pages are 4 KiB, else script;
-                             script for an aarch64 image, whose device may have larger pages, as a Raspberry Pi 5 has
-  --deno FILE                the deno that runs the script form; default: the release's, the installed, the one in PATH
-  --switch-agent             select this release's agent although the device has another one selected
+  --from DIR|URL             release folder or its HTTPS URL (default: this script's folder; required when piped)
+  --sums-sha256 HEX          expected SHA-256 of the release's SHA256SUMS, as printed by ./dev build
+  --form compiled|script     build type (default: compiled if available and the page size is 4 KiB, otherwise script;
+                             script for aarch64 images, since devices such as the Raspberry Pi 5 use larger pages)
+  --deno FILE                Deno for script builds (default: the release's, then the installed one, then PATH)
+  --switch-agent             replace the device's current agent with this release's
 
-configuration (any of these writes the whole configuration; none keeps what the device has):
+configuration (any of these rewrites the whole configuration; omit them all to keep it):
   --device-id ID             name of the device
   --nats-server URL          tls://host:4222 or nats://host:4222; may be repeated
-  --nats-user NAME           with --nats-password-file FILE
-  --token-file FILE          instead of user and password
-  --creds-file FILE          a NATS credentials file, instead of user and password
-  --ca-file FILE             certificates (PEM) that NATS is trusted by
-  --artifact-ca-file FILE    certificates (PEM) that artifact hosts are trusted by, beside the system's
-  --podman                   let the agent run the containers of deployments, with the rootless Podman of its user
-  --agent-config FILE        a whole agent.json, instead of all that is for NATS and Podman
-  --updater-config FILE      a whole updater.json
+  --nats-user NAME           log in as this user, with --nats-password-file FILE
+  --token-file FILE          log in with a token
+  --creds-file FILE          log in with a NATS credentials file
+  --ca-file FILE             extra CA certificates (PEM) for NATS
+  --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts
+  --podman                   let the agent run deployments with rootless Podman
+  --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
+  --updater-config FILE      a complete updater.json
 
 other:
-  --dry-run                  print what would change, and change nothing
-  --no-start                 neither start nor restart anything
-  --root DIR                 prepare the image of a system below DIR: nothing is started, the first boot makes the user
-  --arch x86_64|aarch64      of that image; default: this machine's
-  --live                     with --root: use the system's commands all the same (tests)
-  --uninstall                stop and remove programs, links and units; configuration and data stay
-  --purge                    with --uninstall: remove configuration, data and the user too
-  --help                     this text
+  --dry-run                  show what would change, without changing it
+  --no-start                 do not start or restart services
+  --root DIR                 install into a system image at DIR; starts nothing, and creates the user at first boot
+  --arch x86_64|aarch64      architecture of that image (default: this machine's)
+  --live                     with --root: treat DIR as a running system (for tests)
+  --uninstall                stop and remove programs, links and units; keep configuration and data
+  --purge                    with --uninstall: also remove configuration, data and the user
+  --help                     show this help
 
-exit codes: 0 done, 1 refused or failed, 4 an upgrade is under way, 64 wrong command line,
-            75 installed, but the agent waits for network, NATS or clock: it goes on trying by itself
+exit codes: 0 success, 1 refused or failed, 4 an upgrade is in progress, 64 usage error,
+            75 installed, but the agent is waiting for the network, NATS or the clock, and keeps retrying
 EOF
 }
 
-# Who listened may have gone away.
+# Ignore write errors: the terminal may be gone.
 say() { printf '%s\n' "$*" 2>/dev/null || :; }
-complain() { printf 'install.sh: %s\n' "$*" >&2 2>/dev/null || :; }
+warn() { printf 'install.sh: %s\n' "$*" >&2 2>/dev/null || :; }
 die() {
-  complain "$*"
+  warn "$*"
   exit 1
 }
-misused() {
-  complain "$*; see install.sh --help"
+usage_error() {
+  warn "$*; see install.sh --help"
   exit "$EXIT_USAGE"
 }
 has() { command -v "$1" >/dev/null 2>&1; }
-# What an agent has said, for root's terminal: anything but plain text could be an order to it.
+# Agent output is untrusted, so keep escape sequences away from root's terminal.
 printable() { tr -c '\n -~' '?'; }
 
 # ---- Command line ----
@@ -120,11 +119,11 @@ parse() {
       --from | --sums-sha256 | --form | --deno | --root | --arch | --device-id | --nats-server | --nats-user | \
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config)
-        if [ $# -lt 2 ] || [ -z "$2" ]; then misused "$1 needs a value"; fi
+        if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
         ;;
-      *) misused "unknown option: $1" ;;
+      *) usage_error "unknown option: $1" ;;
     esac
     shift
   done
@@ -142,7 +141,7 @@ parse_value() {
     --device-id) device_id=$2 ;;
     --nats-server)
       matches "$2" '(nats|tls)://(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(:[0-9]{1,5})?/?' ||
-        misused '--nats-server: must be like tls://host:4222, without a user'
+        usage_error '--nats-server: must look like tls://host:4222, without a user'
       servers="$servers${servers:+ }$2"
       ;;
     --nats-user) user=$2 ;;
@@ -156,7 +155,7 @@ parse_value() {
   esac
 }
 
-# Whether TEXT, one line, is PATTERN as a whole.
+# matches TEXT PATTERN: whether TEXT is one line that matches PATTERN in full.
 matches() {
   case $1 in
     *'
@@ -166,14 +165,14 @@ matches() {
 }
 
 check_command_line() {
-  case $form in auto | compiled | script) ;; *) misused "--form: \"$form\" is not compiled or script" ;; esac
-  case $arch in '' | x86_64 | aarch64) ;; *) misused "--arch: \"$arch\" is not x86_64 or aarch64" ;; esac
-  [ -z "$sums_sha256" ] || matches "$sums_sha256" '[0-9a-f]{64}' || misused '--sums-sha256: must be 64 hexadecimal digits'
-  [ "$live" = no ] || [ -n "$root" ] || misused '--live belongs to --root'
-  [ "$purge" = no ] || [ "$action" = uninstall ] || misused '--purge belongs to --uninstall'
+  case $form in auto | compiled | script) ;; *) usage_error "--form: \"$form\" is not compiled or script" ;; esac
+  case $arch in '' | x86_64 | aarch64) ;; *) usage_error "--arch: \"$arch\" is not x86_64 or aarch64" ;; esac
+  [ -z "$sums_sha256" ] || matches "$sums_sha256" '[0-9a-f]{64}' || usage_error '--sums-sha256: must be 64 hexadecimal digits'
+  [ "$live" = no ] || [ -n "$root" ] || usage_error '--live requires --root'
+  [ "$purge" = no ] || [ "$action" = uninstall ] || usage_error '--purge requires --uninstall'
   [ -n "$root" ] || live=yes
   if [ -n "$root" ]; then
-    [ -d "$root" ] || misused "--root: $root is not a directory"
+    [ -d "$root" ] || usage_error "--root: $root is not a directory"
     root=$(cd -- "$root" && pwd -P)
     [ "$root" != / ] || root=''
     [ -n "$root" ] || live=yes
@@ -190,26 +189,26 @@ check_configuration() {
     [ -z "$check_file" ] || { [ -r "$check_file" ] && [ ! -d "$check_file" ]; } || die "cannot read $check_file"
   done
   if [ -z "$agent_config" ] || [ -z "$updater_config" ]; then
-    [ -n "$device_id" ] || misused 'the configuration needs --device-id'
+    [ -n "$device_id" ] || usage_error 'the configuration needs --device-id'
     matches "$device_id" '[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?' ||
-      misused "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
+      usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
   fi
   if [ -n "$agent_config" ]; then
     [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman" ] ||
-      misused '--agent-config stands instead of the options for NATS and Podman'
+      usage_error '--agent-config cannot be combined with the NATS and Podman options'
     return 0
   fi
-  [ -n "$servers" ] || misused 'the configuration needs --nats-server'
-  [ -z "$user" ] || matches "$user" '[A-Za-z0-9._@-]{1,128}' || misused '--nats-user: must be 1 to 128 of A-Z a-z 0-9 . _ @ -'
+  [ -n "$servers" ] || usage_error 'the configuration needs --nats-server'
+  [ -z "$user" ] || matches "$user" '[A-Za-z0-9._@-]{1,128}' || usage_error '--nats-user: must be 1 to 128 of A-Z a-z 0-9 . _ @ -'
   check_logins=0
   [ -z "$user$password_file" ] || check_logins=$((check_logins + 1))
   [ -z "$token_file" ] || check_logins=$((check_logins + 1))
   [ -z "$creds_file" ] || check_logins=$((check_logins + 1))
-  [ "$check_logins" -le 1 ] || misused 'more than one login: want --nats-user with --nats-password-file, or one file'
+  [ "$check_logins" -le 1 ] || usage_error 'more than one login: use only one of --nats-user, --token-file and --creds-file'
   if [ -n "$user" ]; then
-    [ -n "$password_file" ] || misused '--nats-user needs --nats-password-file'
+    [ -n "$password_file" ] || usage_error '--nats-user needs --nats-password-file'
   else
-    [ -z "$password_file" ] || misused '--nats-password-file needs --nats-user'
+    [ -z "$password_file" ] || usage_error '--nats-password-file needs --nats-user'
   fi
 }
 
@@ -222,17 +221,17 @@ check_system() {
   arch=${arch:-$machine}
   case $arch in
     x86_64 | aarch64) ;;
-    *) die "cannot install on $arch: there are programs for x86_64 and aarch64" ;;
+    *) die "cannot install on $arch: only x86_64 and aarch64 are supported" ;;
   esac
   for check_command in sha256sum awk sed grep cmp stat mktemp getconf; do
     has "$check_command" || die "cannot install: the command $check_command is missing"
   done
   if [ "$live" = yes ]; then
-    [ "$arch" = "$machine" ] || die "cannot install: this machine is $machine, not $arch; --arch belongs to --root"
+    [ "$arch" = "$machine" ] || die "cannot install: this machine is $machine, not $arch; --arch requires --root"
     [ "$(getconf LONG_BIT)" = 64 ] || die 'cannot install: this is a 32-bit system on a 64-bit kernel; install a 64-bit one'
     check_libc
     [ "$(id -u)" = 0 ] || [ "$dry" = yes ] || die 'cannot install: must run as root'
-    { [ -d "$root/run/systemd/system" ] && has systemctl; } || die 'cannot install: systemd does not run this system'
+    { [ -d "$root/run/systemd/system" ] && has systemctl; } || die 'cannot install: this system is not running systemd'
   fi
 }
 
@@ -241,55 +240,55 @@ check_libc() {
   check_libc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || check_libc=''
   case $check_libc in
     'glibc '[3-9]* | 'glibc 2.'[3-9][0-9]* | 'glibc 2.'[1-9][0-9][0-9]* | 'glibc 2.27'* | 'glibc 2.28'* | 'glibc 2.29'*) ;;
-    *) die "cannot install: glibc 2.27 or newer is needed, this is ${check_libc:-another C library}" ;;
+    *) die "cannot install: glibc 2.27 or newer is required, found ${check_libc:-another C library}" ;;
   esac
 }
 
-# Not for an uninstall, which every systemd can do.
+# Skipped for --uninstall, which works with any systemd.
 check_systemd() {
   [ "$live" = yes ] || return 0
   check_systemd=$(systemctl --version | sed -n '1s/^systemd \([0-9]\{1,\}\).*/\1/p')
   [ "${check_systemd:-0}" -ge "$SYSTEMD_MIN" ] ||
-    die "cannot install: systemd $SYSTEMD_MIN or newer is needed, this is ${check_systemd:-another one}"
+    die "cannot install: systemd $SYSTEMD_MIN or newer is required, found ${check_systemd:-an unknown version}"
 }
 
 take_lock() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   has flock || return 0
   exec 9>"$root/run/harmony-fleet-setup.lock"
-  flock -n 9 || die 'cannot go on: another install.sh runs'
+  flock -n 9 || die 'another install.sh is already running'
 }
 
-# Runs a command that may take long, with a sign of life every two seconds. The ticker ends with us, even killed.
-slowly() {
-  slowly_what=$1
+# Runs a slow command and prints progress every two seconds. The ticker exits even if this script is killed.
+with_progress() {
+  progress_what=$1
   shift
   (
-    slowly_seconds=2
+    progress_seconds=2
     while sleep 2 >/dev/null 2>&1 && kill -0 $$ 2>/dev/null; do
-      say "  ... $slowly_what, $slowly_seconds s"
-      slowly_seconds=$((slowly_seconds + 2))
+      say "  ... $progress_what, $progress_seconds s"
+      progress_seconds=$((progress_seconds + 2))
     done
   ) 9>&- &
-  slowly_ticker=$!
-  slowly_code=0
-  "$@" || slowly_code=$?
-  # Not TERM: a subshell that has only just begun still has our trap, and would lose it.
-  kill -KILL "$slowly_ticker" 2>/dev/null || :
-  wait "$slowly_ticker" 2>/dev/null || :
-  return "$slowly_code"
+  progress_ticker=$!
+  progress_code=0
+  "$@" || progress_code=$?
+  # Not TERM: a new subshell may still have our trap, and would miss the signal.
+  kill -KILL "$progress_ticker" 2>/dev/null || :
+  wait "$progress_ticker" 2>/dev/null || :
+  return "$progress_code"
 }
 
 # ---- The release ----
 
 open_release() {
   if [ -z "$from" ]; then
-    # Through a pipe $0 is the shell, and the release would be whatever lies in the current folder.
+    # When piped, $0 is the shell, and we would trust whatever is in the current directory.
     case $-/${0##*/} in
-      *[cs]*/* | */sh | */*[!.]sh) misused 'install.sh comes through a pipe: give --from' ;;
+      *[cs]*/* | */sh | */*[!.]sh) usage_error '--from is required when install.sh is piped' ;;
     esac
     from=$(dirname -- "$0")
-    [ -f "$from/SHA256SUMS" ] || misused "there is no release beside $0: give --from"
+    [ -f "$from/SHA256SUMS" ] || usage_error "no release found next to $0: use --from"
   fi
   make_work
   case $from in
@@ -297,26 +296,26 @@ open_release() {
       from=${from%/}
       has curl || has wget || die 'cannot fetch the release: neither curl nor wget is installed'
       ;;
-    *://*) misused "--from: $from is neither a folder nor an https URL" ;;
+    *://*) usage_error "--from: $from is neither a folder nor an https URL" ;;
     *) [ -f "$from/SHA256SUMS" ] || die "cannot use $from: it is not a release folder (no SHA256SUMS)" ;;
   esac
   copy_from_release SHA256SUMS "$work/SHA256SUMS"
   if [ -n "$sums_sha256" ]; then
     [ "$(digest_of "$work/SHA256SUMS")" = "$sums_sha256" ] ||
-      die "cannot use $from: its SHA256SUMS is not the one that --sums-sha256 names"
+      die "cannot use $from: its SHA256SUMS does not match --sums-sha256"
   else
     case $from in
-      https://*) say "Not checked: whether $from serves the release that was built; --sums-sha256 does that" ;;
+      https://*) say "Warning: trusting $from; use --sums-sha256 to verify the release" ;;
     esac
   fi
   fetch_verified VERSION "$work/VERSION"
   read -r version <"$work/VERSION" || :
-  matches "$version" '[0-9]+\.[0-9]+\.[0-9]+([-+][0-9A-Za-z.+-]+)?' || die "cannot use $from: \"$version\" is no version"
+  matches "$version" '[0-9]+\.[0-9]+\.[0-9]+([-+][0-9A-Za-z.+-]+)?' || die "cannot use $from: \"$version\" is not a valid version"
   [ "${#version}" -le 64 ] || die "cannot use $from: its version has more than 64 characters"
   say "Release $version from $from"
 }
 
-# What is unfinished goes at the end; a run that is killed leaves it to the next one. A lost connection ends nothing.
+# Temporary files are removed on exit, or by the next run after a kill. A dropped SSH session does not stop the script.
 make_work() {
   work=$(mktemp -d)
   trap finish EXIT
@@ -325,7 +324,7 @@ make_work() {
   trap '' HUP PIPE
 }
 
-# The command that brings back what ran before, as long as nobody knows whether its successor works.
+# The rollback command, set until the replacement is known to work.
 undo=:
 finish() {
   trap '' INT TERM
@@ -338,10 +337,10 @@ copy_from_release() {
   case $from in
     https://*)
       if has curl; then
-        slowly "fetching $1" curl -fsSL --max-redirs 0 --proto '=https' --retry 3 --connect-timeout 15 --speed-limit 1000 \
+        with_progress "fetching $1" curl -fsSL --max-redirs 0 --proto '=https' --retry 3 --connect-timeout 15 --speed-limit 1000 \
           --speed-time 60 -o "$2" "$from/$1" || die "cannot fetch $from/$1"
       else
-        slowly "fetching $1" wget -q --https-only --max-redirect=0 --tries=3 --timeout=60 -O "$2" "$from/$1" ||
+        with_progress "fetching $1" wget -q --https-only --max-redirect=0 --tries=3 --timeout=60 -O "$2" "$from/$1" ||
           die "cannot fetch $from/$1"
       fi
       ;;
@@ -351,26 +350,26 @@ copy_from_release() {
 
 digest_of() { sha256sum <"$1" | cut -c 1-64; }
 
-# The digest that SHA256SUMS names for a path of the release; nothing when the release does not have it.
+# Prints a path's digest from SHA256SUMS, or nothing if it is not listed.
 release_digest() { awk -v path="$1" '$2 == path && length($1) == 64 { print $1; exit }' "$work/SHA256SUMS"; }
 
 fetch_verified() {
   fetch_want=$(release_digest "$1")
-  [ -n "$fetch_want" ] || die "cannot use $from: its SHA256SUMS does not name $1"
+  [ -n "$fetch_want" ] || die "cannot use $from: its SHA256SUMS does not list $1"
   copy_from_release "$1" "$2"
-  [ "$(digest_of "$2")" = "$fetch_want" ] || die "cannot use $from: $1 is not what SHA256SUMS says"
+  [ "$(digest_of "$2")" = "$fetch_want" ] || die "cannot use $from: $1 does not match SHA256SUMS"
 }
 
 choose_form() {
   choose_hint=''
   if [ "$form" = auto ]; then
     form=compiled
-    # Compiled programs are reported to crash where pages are larger (deno issue 36282); scripts are not.
+    # Compiled programs are reported to crash with larger pages (https://github.com/denoland/deno/issues/36282).
     if [ "$live" = yes ]; then
       [ "$(getconf PAGESIZE)" = 4096 ] || form=script
     elif [ "$arch" = aarch64 ]; then
       form=script
-      choose_hint='; --form compiled is for devices with pages of 4 KiB alone, which a Raspberry Pi 5 does not have'
+      choose_hint='; --form compiled works only with 4 KiB pages, so not on a Raspberry Pi 5'
     fi
     [ -n "$(release_digest "bin/$arch/fleet-updater")" ] || form=script
   fi
@@ -378,19 +377,19 @@ choose_form() {
   [ "$form" = compiled ] || programs=bin/script
   for choose_program in fleet-agent fleet-updater; do
     [ -n "$(release_digest "$programs/$choose_program")" ] ||
-      die "cannot use $from: it has no $choose_program for $arch in the $form form$choose_hint"
+      die "cannot use $from: it has no $form build of $choose_program for $arch$choose_hint"
   done
   [ "$form" = compiled ] || choose_deno
-  say "Form $form for $arch"
+  say "Using the $form build for $arch"
 }
 
-# Whether a file is an ELF program for the architecture: magic, and the machine in bytes 18 and 19.
+# Checks the ELF magic number and the machine type in bytes 18 and 19.
 is_program() {
   [ -f "$1" ] && [ "$(od -An -tx1 -N4 "$1" | tr -d ' \n')" = 7f454c46 ] || return 1
   case $arch/$(od -An -tx1 -j18 -N2 "$1" | tr -d ' \n') in x86_64/3e00 | aarch64/b700) ;; *) return 1 ;; esac
 }
 
-# Sets deno_file to a deno on this machine, or deno_path to one in the release; neither: the installed one stays.
+# Sets deno_file to a local Deno, or deno_path to one in the release. If neither is set, the installed one is kept.
 choose_deno() {
   deno_file='' deno_path=''
   if [ -n "$deno_given" ]; then
@@ -401,7 +400,7 @@ choose_deno() {
   elif [ ! -f "$root$DENO" ]; then
     [ "$live" = no ] || ! has deno || deno_file=$(readlink -f -- "$(command -v deno)") || :
     { [ -n "$deno_file" ] && is_program "$deno_file"; } ||
-      die "cannot install the script form: it needs deno 2.9; give --deno FILE, or a release with runtime/$choose_hint"
+      die "cannot install the script build: it needs deno 2.9; use --deno FILE, or a release with runtime/$choose_hint"
   fi
 }
 
@@ -413,7 +412,7 @@ changed() {
   if [ "$dry" = yes ]; then say "would $1"; else say "+ $1"; fi
 }
 
-# Writes down what has to be restarted, before the change that makes it necessary.
+# Records a pending restart. Call it before making the change that needs one.
 mark() {
   [ "$live" = yes ] || return 0
   for mark_what in "$@"; do
@@ -428,7 +427,7 @@ unmark() { rm -f -- "$root$STATE/setup-$1"; }
 
 flush() { sync "$1" 2>/dev/null || sync; }
 
-# Owners are those of the device: an image gets them at its first boot.
+# An image has no fleet-agent user yet, so its ownership is set at first boot.
 own() { [ "$live" = no ] || chown "$1" "$2"; }
 
 mode_is() { [ "$(stat -c %a "$1")" = "$2" ]; }
@@ -441,7 +440,7 @@ put_directory() {
     changed "set mode and owner of $1"
     [ "$dry" = no ] || return 0
   else
-    changed "make $1"
+    changed "create $1"
     [ "$dry" = no ] || return 0
     (umask 077 && mkdir -p -- "$root$1")
   fi
@@ -449,14 +448,14 @@ put_directory() {
   chmod "$2" "$root$1"
 }
 
-# The folders of the system that a minimal image may lack.
+# Creates a system directory that a minimal image may lack.
 put_parent() {
   [ -d "$root$1" ] || [ "$dry" = yes ] || mkdir -p -- "$root$1"
 }
 
 temp_of() { printf '%s/%s.%s' "$(dirname -- "$root$1")" "$TEMP" "$(basename -- "$1")"; }
 
-# publish PATH MODE OWNER:GROUP: gives what stands at the temporary name its place.
+# publish PATH MODE OWNER:GROUP: renames the staged file into place.
 publish() {
   publish_temp=$(temp_of "$1")
   own "$3" "$publish_temp"
@@ -466,7 +465,7 @@ publish() {
   flush "$(dirname -- "$root$1")"
 }
 
-# put_file SOURCE PATH MODE OWNER:GROUP MARKS: a file of this machine, such as a configuration.
+# put_file SOURCE PATH MODE OWNER:GROUP MARKS: installs a local file.
 put_file() {
   if [ -f "$root$2" ] && [ ! -L "$root$2" ] && cmp -s -- "$1" "$root$2" && mode_is "$root$2" "$3" &&
     owner_is "$root$2" "$4"; then
@@ -481,12 +480,12 @@ put_file() {
   publish "$2" "$3" "$4"
 }
 
-# keep PATH SOURCE: keeps a file that is about to be replaced by another content, for the way back.
+# keep PATH SOURCE: saves PATH for rollback if SOURCE is about to change it.
 keep() {
   [ "$dry" = yes ] || [ ! -f "$root$1" ] || [ -z "$2" ] || cmp -s -- "$2" "$root$1" || ln -f -- "$root$1" "$root$1.previous"
 }
 
-# put_release PATH-IN-RELEASE PATH MODE MARKS: a file of the release, verified.
+# put_release PATH-IN-RELEASE PATH MODE MARKS: verifies and installs a file from the release.
 put_release() {
   ! is_release_file "$1" "$2" "$3" || return 0
   changed "install $2"
@@ -531,35 +530,35 @@ remove_leftovers() {
   done
 }
 
-# ---- An upgrade that is under way ----
+# ---- Upgrades in progress ----
 
-# The deno that a script finds though it is not installed yet.
-present_deno() { printf '%s' "${deno_now:-$root$DENO}"; }
+# The staged Deno if there is one, otherwise the installed one.
+current_deno() { printf '%s' "${deno_now:-$root$DENO}"; }
 
-# Runs an updater, of the release or of the device.
-run_updater() { FLEET_DENO=$(present_deno) "$@"; }
+# Runs a staged or installed updater.
+run_updater() { FLEET_DENO=$(current_deno) "$@"; }
 
-# as_agent [OPTION...] -- COMMAND...: runs a command as the agent's user, and leaves what it said in $work/said. Which
-# agent is installed, that user may have chosen: root runs none, and lends none its terminal.
+# as_agent [OPTION...] -- COMMAND...: runs a command as the agent's user, with output in $work/output. That user can
+# choose which agent is installed, so an agent must never run as root or get root's terminal.
 as_agent() {
   systemd-run --quiet --pipe --wait --collect --uid="$ACCOUNT" --property=ProtectSystem=strict \
     --property=NoNewPrivileges=yes --property=LimitFSIZE=1M --property=RuntimeMaxSec="$READY_SECONDS" \
-    --setenv=FLEET_DENO="$(present_deno)" "$@" </dev/null >"$work/said" 2>&1
+    --setenv=FLEET_DENO="$(current_deno)" "$@" </dev/null >"$work/output" 2>&1
 }
-first_said() { head -n 1 "$work/said" | cut -c 1-300 | printable; }
+first_output_line() { head -n 1 "$work/output" | cut -c 1-300 | printable; }
 
-# Asks an updater, which says so itself or reads its journal. Sets asked to what it said, and condition to idle, busy,
-# quarantined, corrupt or unknown; to idle where there is neither a journal nor an updater.
+# Runs `fleet-updater idle`. Sets answer to its output, and condition to idle, busy, quarantined, corrupt or unknown. A
+# device with neither a journal nor a socket is idle.
 ask_condition() {
-  condition=idle asked=''
+  condition=idle answer=''
   [ -e "$root$STATE/updater/upgrade.json" ] || [ -S "$root/run/harmony-fleet/updater.sock" ] || return 0
   if [ ! -f "$1" ]; then
-    condition=unknown asked='there is no updater to ask'
+    condition=unknown answer='there is no updater to ask'
     return 0
   fi
   ask_code=0
-  asked=$(run_updater "$1" idle --root "$root" 2>&1) || ask_code=$?
-  asked=$(printf '%s' "$asked" | printable)
+  answer=$(run_updater "$1" idle --root "$root" 2>&1) || ask_code=$?
+  answer=$(printf '%s' "$answer" | printable)
   case $ask_code in
     0) condition=idle ;;
     3) condition=quarantined ;;
@@ -569,37 +568,37 @@ ask_condition() {
   esac
 }
 
-# Whether services are to be started: not in an image, not in a rehearsal.
+# False for images, --no-start and --dry-run.
 may_start() { [ "$live" = yes ] && [ "$start" = yes ] && [ "$dry" = no ]; }
 installed_updater() { printf '%s%s' "$root" "$(readlink -- "$root$UPDATER_LINK" || :)"; }
 
-# Whether the updater runs, or does once it is told to: one that was killed is about to be started again.
+# Whether the updater is running or can be started. One that was killed may just be waiting for its restart.
 updater_runs() {
-  ! may_start || is_active fleet-updater.service || slowly 'starting fleet-updater' systemctl start fleet-updater.service
+  ! may_start || is_active fleet-updater.service || with_progress 'starting fleet-updater' systemctl start fleet-updater.service
 }
 
-# Once more, right before something is replaced: an upgrade may have begun since the first question.
+# Call just before replacing something: an upgrade may have started since the last check.
 ask_again() {
   ask_condition "$(installed_updater)"
   [ "$condition" != unknown ] || ask_condition "$root$updater_path"
   require_idle
 }
 
-# Ends unless the device may be set up: refused while an upgrade is under way, or where nobody can tell. One whose updater
-# does not start would never end: it goes on with the updater that is put in place.
+# Exits if an upgrade is in progress or the state is unknown. An updater that cannot start would never finish its
+# upgrade, so in that case we continue and let the new updater recover it.
 require_idle() {
   case $condition in
     busy)
       if [ "$interrupted" = no ] && updater_runs; then
-        require_hint='run this again when the upgrade is over'
+        require_hint='run this again when the upgrade has finished'
         may_start || [ "$live" = no ] || is_active fleet-updater.service ||
-          require_hint='fleet-updater does not run: go on without --dry-run and --no-start'
-        complain "refused: $asked; $require_hint"
+          require_hint='fleet-updater is not running: run this again without --dry-run and --no-start'
+        warn "refused: $answer; $require_hint"
         exit "$EXIT_BUSY"
       fi
       interrupted=yes condition=interrupted
       ;;
-    unknown) die "cannot tell whether an upgrade is under way: $(printf '%s' "$asked" | head -n 1)" ;;
+    unknown) die "cannot determine whether an upgrade is in progress: $(printf '%s' "$answer" | head -n 1)" ;;
   esac
 }
 
@@ -610,14 +609,14 @@ install() {
   open_release
   choose_form
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
-    misused 'this device has no configuration yet: --device-id and --nats-server are needed'
+    usage_error 'this device has no configuration yet: --device-id and --nats-server are required'
   fi
   remove_leftovers
-  # Before anything is fetched; an updater that is too old to answer is asked by the new one.
+  # Check before downloading. If the installed updater is too old to answer, we ask the new one below.
   ask_condition "$(installed_updater)"
   [ "$condition" = unknown ] || require_idle
   choose_agent
-  bring_programs
+  stage_programs
   if [ "$condition" = unknown ] && [ "$dry" = no ]; then
     ask_condition "$updater_now"
     require_idle
@@ -642,70 +641,70 @@ choose_agent() {
   agent_path=$LIBRARY/fleet-agent-v$version
   agent_new=yes
   if [ -n "$agent_before" ] && [ "$agent_before" != "$agent_path" ]; then
-    # An updater that cannot answer is asked again by its successor, before anything is changed.
+    # An unknown condition is checked again with the new updater before anything changes.
     if [ "$condition" != idle ] && [ "$condition" != unknown ]; then
       agent_new=no
     elif [ -x "$root$agent_before" ] && [ "$switch_agent" = no ]; then
       agent_new=no
-      say "The agent stays at ${agent_before##*/fleet-agent-v}: releases in NATS upgrade it, or --switch-agent"
+      say "The agent stays at ${agent_before##*/fleet-agent-v}: upgrade it with an AgentRelease or --switch-agent"
     fi
   fi
   [ "$agent_new" = yes ] || agent_path=$agent_before
   if [ "$agent_before" = "$agent_path" ] && [ "$agent_new" = yes ] && [ -f "$root$agent_path" ]; then
     # The selected binary is never changed in place.
     [ "$(digest_of "$root$agent_path")" = "$(release_digest "$programs/fleet-agent")" ] ||
-      die "refused: the device runs another fleet-agent that also calls itself $version; give this one another version"
+      die "refused: the device runs a different build of fleet-agent $version; give this build a new version"
   fi
 }
 
-# Puts programs that differ under temporary names, verified, and runs them once: a program that this machine cannot run
-# must not replace one that it can.
-bring_programs() {
+# Stages and verifies the programs that changed, and runs Deno and the updater once, so that a working program is never
+# replaced by one that this machine cannot run.
+stage_programs() {
   deno_now='' updater_now=$(installed_updater) updater_path=$LIBRARY/fleet-updater-v$version
   [ "$dry" = no ] || return 0
   put_parent "$LIBRARY"
   if [ "$form" = script ]; then
-    [ -z "$deno_file" ] || bring_deno
-    [ -z "$deno_path" ] || bring "$deno_path" "$DENO"
-    [ -z "$deno_file$deno_path" ] || deno_now=$brought
+    [ -z "$deno_file" ] || stage_deno
+    [ -z "$deno_path" ] || stage "$deno_path" "$DENO"
+    [ -z "$deno_file$deno_path" ] || deno_now=$staged
     [ -z "$deno_now" ] || check_deno
   fi
   if [ "$agent_new" = yes ]; then
-    bring "$programs/fleet-agent" "$agent_path"
-    agent_now=$brought
+    stage "$programs/fleet-agent" "$agent_path"
+    agent_now=$staged
   fi
-  bring "$programs/fleet-updater" "$updater_path"
-  updater_now=$brought
+  stage "$programs/fleet-updater" "$updater_path"
+  updater_now=$staged
   if [ "$arch" = "$machine" ]; then
-    bring_code=0
-    run_updater "$updater_now" --version >"$work/said" 2>&1 || bring_code=$?
-    check_version "fleet-updater $version" "$bring_code"
+    stage_code=0
+    run_updater "$updater_now" --version >"$work/output" 2>&1 || stage_code=$?
+    check_version "fleet-updater $version" "$stage_code"
   fi
 }
 
-# Sets brought to a file that holds what the release has for PATH.
-bring() {
-  brought=$root$2
-  [ ! -f "$brought" ] || [ "$(digest_of "$brought")" != "$(release_digest "$1")" ] || return 0
-  brought=$(temp_of "$2")
-  check_space "$1" "$(dirname -- "$brought")"
-  fetch_verified "$1" "$brought"
-  chmod 755 "$brought"
+# stage PATH-IN-RELEASE PATH: sets staged to a file with the release's content for PATH.
+stage() {
+  staged=$root$2
+  [ ! -f "$staged" ] || [ "$(digest_of "$staged")" != "$(release_digest "$1")" ] || return 0
+  staged=$(temp_of "$2")
+  check_space "$1" "$(dirname -- "$staged")"
+  fetch_verified "$1" "$staged"
+  chmod 755 "$staged"
 }
 
-# The same for a deno of this machine: the agent's user may not reach the folder where it stands.
-bring_deno() {
-  brought=$root$DENO
-  ! cmp -s -- "$deno_file" "$brought" || return 0
-  brought=$(temp_of "$DENO")
-  cmp -s -- "$deno_file" "$brought" || {
-    check_space "$DENO" "$(dirname -- "$brought")"
-    cat -- "$deno_file" >"$brought"
+# Stages a local Deno, because the agent's user may not have access to its directory.
+stage_deno() {
+  staged=$root$DENO
+  ! cmp -s -- "$deno_file" "$staged" || return 0
+  staged=$(temp_of "$DENO")
+  cmp -s -- "$deno_file" "$staged" || {
+    check_space "$DENO" "$(dirname -- "$staged")"
+    cat -- "$deno_file" >"$staged"
   }
-  chmod 755 "$brought"
+  chmod 755 "$staged"
 }
 
-# Room for the file, and for the reserve that every upgrade leaves.
+# Requires space for the file plus the upgrade reserve, in KiB.
 check_space() {
   space_need=170000
   [ "${1#bin/script/}" = "$1" ] || space_need=70000
@@ -718,43 +717,43 @@ check_deno() {
   [ "$arch" = "$machine" ] || return 0
   case $("$deno_now" --version 2>&1 | head -n 1) in
     'deno 2.9'* | 'deno 2.'[1-9][0-9]* | 'deno '[3-9]*) ;;
-    *) die "cannot use $deno_now: the script form needs deno 2.9 or newer" ;;
+    *) die "cannot use $deno_now: the script build needs deno 2.9 or newer" ;;
   esac
 }
 
-# check_version PROGRAM-AND-VERSION CODE: what a program made of --version.
+# check_version PROGRAM-AND-VERSION CODE: checks the result of --version.
 check_version() {
-  [ "$2" = 0 ] || die "cannot run $1 on this machine: $(first_said)"
-  case $(first_said) in
+  [ "$2" = 0 ] || die "cannot run $1 on this machine: $(first_output_line)"
+  case $(first_output_line) in
     "$1"*) ;;
-    *) die "cannot use $1: --version says \"$(first_said)\"" ;;
+    *) die "cannot use $1: --version printed \"$(first_output_line)\"" ;;
   esac
 }
 
-# An image has no user yet, and its agents are run by nobody.
+# Skipped for images, which have no user to run the agent yet.
 try_agents() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   if [ "$agent_new" = yes ]; then
     try_agent "$version" "$agent_now"
   elif [ -n "$deno_now" ] && [ "$condition" = idle ]; then
-    # The agent that stays will run on the new deno, too.
+    # The current agent must also run on the new Deno.
     try_agent "${agent_path##*/fleet-agent-v}" "$root$agent_path"
   fi
 }
 try_agent() {
   try_code=0
-  slowly "trying fleet-agent $1" as_agent -- "$2" --version || try_code=$?
+  with_progress "testing fleet-agent $1" as_agent -- "$2" --version || try_code=$?
   check_version "fleet-agent $1" "$try_code"
 }
 
 put_account() {
   [ "$live" = yes ] || return 0
   if ! getent group "$ACCOUNT" >/dev/null; then
-    changed "make the group $ACCOUNT"
+    changed "create the group $ACCOUNT"
     [ "$dry" = yes ] || groupadd --system "$ACCOUNT"
   fi
   if ! getent passwd "$ACCOUNT" >/dev/null; then
-    changed "make the user $ACCOUNT"
+    changed "create the user $ACCOUNT"
     [ "$dry" = yes ] || useradd --system --gid "$ACCOUNT" --home-dir "$STATE/home" --no-create-home \
       --shell /usr/sbin/nologin --comment 'Harmony Fleet agent' "$ACCOUNT"
   fi
@@ -774,7 +773,7 @@ put_directories() {
 
 put_programs() {
   if [ "$form" = script ]; then
-    # An agent that works has yet to start on the new one.
+    # Keep the old Deno until the running agent has started on the new one.
     [ "$live" = no ] || ! is_active fleet-agent.service || ! "$root$DENO" --version >/dev/null 2>&1 ||
       keep "$DENO" "$deno_now"
     [ -z "$deno_file" ] || put_file "$deno_file" "$DENO" 755 root:root 'updater agent'
@@ -782,7 +781,7 @@ put_programs() {
     deno_now=''
   fi
   [ "$agent_new" = no ] || put_release "$programs/fleet-agent" "$agent_path" 755 ''
-  # The same version with other content.
+  # The same version may have been rebuilt.
   keep "$updater_path" "$updater_now"
   put_release "$programs/fleet-updater" "$updater_path" 755 updater
 }
@@ -802,40 +801,40 @@ put_secret() {
   [ -z "$1" ] || put_setting "$1" "$2" agent
 }
 
-# Files of the configuration that this run has replaced, each kept beside its successor until what runs has taken that.
+# Configuration files replaced by this run. Each has a .previous copy until the new one is known to work.
 settings=''
 
-# put_setting SOURCE NAME MARKS: a file of the configuration.
+# put_setting SOURCE NAME MARKS: installs a configuration file.
 put_setting() {
   if may_start && [ -f "$root$CONFIG/$2" ] && ! cmp -s -- "$1" "$root$CONFIG/$2"; then
     keep "$CONFIG/$2" "$1"
     settings="$settings $2"
-    undo=take_settings_back
+    undo=revert_settings
   fi
   put_file "$1" "$CONFIG/$2" 640 "root:$ACCOUNT" "$3"
 }
 
 restore_settings() {
   for restore_name in $settings; do
-    # Where the run ended before the new one came, both are the same file.
+    # If the new file was never installed, both names are the same file and mv fails.
     mv -f -T -- "$root$CONFIG/$restore_name.previous" "$root$CONFIG/$restore_name" 2>/dev/null ||
       rm -f -- "$root$CONFIG/$restore_name.previous"
   done
-  [ -z "$settings" ] || complain 'the configuration is the one before again'
+  [ -z "$settings" ] || warn 'restored the previous configuration'
 }
 
-# The configuration that the agent runs with, which reads its secret at every login.
-take_settings_back() {
+# The agent needs no restart: it still has the old configuration, and rereads its secret at every login.
+revert_settings() {
   restore_settings
   case " $settings " in
     *' updater.json '* | *' artifact-ca.pem '*)
-      systemctl restart fleet-updater.service || complain 'fleet-updater does not start; see journalctl -u fleet-updater'
+      systemctl restart fleet-updater.service || warn 'fleet-updater failed to start; see journalctl -u fleet-updater'
       ;;
   esac
   settings=''
 }
 
-# put_document FILE-OR-NOTHING NAME MARKS WRITER: the former one is kept beside the new one.
+# put_document FILE-OR-NOTHING NAME MARKS WRITER: installs a JSON file and keeps the old one as .previous.
 put_document() {
   put_source=$1
   if [ -z "$put_source" ]; then
@@ -846,11 +845,11 @@ put_document() {
   put_setting "$put_source" "$2" "$3"
 }
 
-# Every value was checked to have no character that JSON would have to escape.
+# All values were validated, so none needs JSON escaping.
 agent_document() {
   printf '{\n  "deviceId": "%s",\n  "nats": {\n    "servers": [' "$device_id"
   document_separator=''
-  # An address in brackets is no pattern of files.
+  # Do not glob IPv6 addresses in brackets.
   set -f
   for document_server in $servers; do
     printf '%s"%s"' "$document_separator" "$document_server"
@@ -879,11 +878,11 @@ put_units() {
   put_release systemd/fleet-agent.service "$UNITS/fleet-agent.service" 644 'reload agent'
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   systemctl enable --quiet fleet-updater.service fleet-agent.service
-  # Links that are only in memory would be gone with the power, and the device would start nothing by itself.
+  # Without a sync, a power cut could lose the links and nothing would start at boot.
   [ ! -d "$root$UNITS/multi-user.target.wants" ] || flush "$root$UNITS/multi-user.target.wants"
 }
 
-# What an image needs that a running system is told by commands: users and owners are made at its first boot.
+# Makes an image create the user, set ownership and start the units at first boot.
 put_image_files() {
   cat >"$work/sysusers" <<EOF
 u $ACCOUNT - "Harmony Fleet agent" $STATE/home /usr/sbin/nologin
@@ -904,11 +903,11 @@ EOF
   done
 }
 
-# Rootless Podman for the agent's user, where Podman is installed. Whatever is missing is said; it stops nothing.
+# Sets up rootless Podman for the agent's user, if Podman is installed. Failures are only warnings.
 put_podman() {
   [ "$live" = yes ] && has podman || return 0
   if ! has newuidmap; then
-    complain 'Podman is here, newuidmap is not: install the package uidmap for rootless containers'
+    warn 'newuidmap is missing: install the uidmap package for rootless containers'
     return 0
   fi
   for podman_kind in uid gid; do
@@ -918,39 +917,39 @@ put_podman() {
     podman_first=${podman_first:-100000}
     changed "give $ACCOUNT 65536 sub-${podman_kind}s from $podman_first"
     [ "$dry" = yes ] || usermod "--add-sub${podman_kind}s" "$podman_first-$((podman_first + 65535))" "$ACCOUNT" || {
-      complain "cannot give $ACCOUNT sub-${podman_kind}s: it runs no containers until this is repeated"
+      warn "cannot give $ACCOUNT sub-${podman_kind}s: containers will not run until you fix this and rerun install.sh"
       return 0
     }
   done
   if [ ! -e "$root/var/lib/systemd/linger/$ACCOUNT" ]; then
-    changed "let the user manager of $ACCOUNT run from boot (linger)"
+    changed "enable lingering for $ACCOUNT"
     [ "$dry" = yes ] || loginctl enable-linger "$ACCOUNT" 2>/dev/null || linger_by_hand
   fi
   if [ ! -e "$root$STATE/home/.config/systemd/user/sockets.target.wants/podman.socket" ]; then
-    changed "enable podman.socket of $ACCOUNT"
-    [ "$dry" = yes ] || slowly 'starting podman.socket' enable_for_podman --now podman.socket ||
-      complain "cannot start podman.socket of $ACCOUNT: $(first_said)"
+    changed "enable podman.socket for $ACCOUNT"
+    [ "$dry" = yes ] || with_progress 'starting podman.socket' enable_for_podman --now podman.socket ||
+      warn "cannot start podman.socket for $ACCOUNT: $(first_output_line)"
   fi
-  # Containers run again after a boot without the agent, which may have to wait for NATS. Podman 3 has no such unit.
+  # Starts containers at boot without the agent, which may be waiting for NATS. Podman 3 lacks this unit.
   if [ -e "$root/usr/lib/systemd/user/podman-restart.service" ] &&
     [ ! -e "$root$STATE/home/.config/systemd/user/default.target.wants/podman-restart.service" ]; then
-    changed "start containers of $ACCOUNT with the policy always at boot (podman-restart.service)"
-    [ "$dry" = yes ] || slowly 'enabling podman-restart.service' enable_for_podman podman-restart.service ||
-      complain "cannot enable podman-restart.service of $ACCOUNT: its containers start at boot once the agent is READY"
+    changed "enable podman-restart.service for $ACCOUNT, to start containers at boot"
+    [ "$dry" = yes ] || with_progress 'enabling podman-restart.service' enable_for_podman podman-restart.service ||
+      warn "cannot enable podman-restart.service for $ACCOUNT: after a boot, containers wait until the agent is READY"
   fi
 }
 
-# What logind would do: in a container it may refuse to.
+# Does logind's job, which it may refuse in a container.
 linger_by_hand() {
   mkdir -p -- "$root/var/lib/systemd/linger"
   : >"$root/var/lib/systemd/linger/$ACCOUNT"
-  systemctl start "user@$(id -u "$ACCOUNT").service" || complain "cannot start the user manager of $ACCOUNT"
+  systemctl start "user@$(id -u "$ACCOUNT").service" || warn "cannot start the user manager of $ACCOUNT"
 }
 
-# The user manager takes a moment after linger was enabled.
+# Retries, because the user manager takes a moment to start after lingering is enabled.
 enable_for_podman() {
   podman_tries=0
-  # Not systemctl -M, which systemd has since 248.
+  # Avoids systemctl --user -M, which needs systemd 248.
   until as_agent --setenv=XDG_RUNTIME_DIR="/run/user/$(id -u "$ACCOUNT")" -- systemctl --user enable "$@"; do
     podman_tries=$((podman_tries + 1))
     [ "$podman_tries" -lt 10 ] || return 1
@@ -966,63 +965,63 @@ property_of() { systemctl show -p "$2" --value "$1" 2>/dev/null || :; }
 is_active() { [ "$(property_of "$1" ActiveState)" = active ]; }
 is_stopped() { case $(property_of "$1" ActiveState) in inactive | failed | '') ;; *) return 1 ;; esac; }
 
-# The last lines of a unit, for whoever looks at a start that failed.
+# Shows a unit's last log lines after a failed start.
 show_log() {
   ! has journalctl || journalctl --unit "$1" --lines 5 --output cat --no-pager 2>/dev/null |
     printable | sed 's/^/  | /' >&2 || :
 }
 
-# Replaces the updater in place, by one restart: systemd goes on with it, whatever becomes of this script.
+# Uses a single restart job, which systemd completes even if this script dies.
 put_updater() {
   updater_before=$(readlink -- "$root$UPDATER_LINK" || :)
   if may_start; then
     reload
     [ "$updater_before" != "$updater_path" ] || marked updater || ! is_active fleet-updater.service || return 0
     ask_again
-    # With a journal that cannot be trusted the previous one would not start either, and after an interruption it did not.
-    case $condition in corrupt | interrupted) undo=: ;; *) [ -z "$updater_before" ] || undo=take_updater_back ;; esac
+    # Rolling back is pointless here: the previous updater cannot start either.
+    case $condition in corrupt | interrupted) undo=: ;; *) [ -z "$updater_before" ] || undo=revert_updater ;; esac
   fi
   put_link "$updater_path" "$UPDATER_LINK" updater
   may_start || return 0
   systemctl reset-failed fleet-updater.service 2>/dev/null || :
-  if slowly 'starting fleet-updater' systemctl restart fleet-updater.service; then
+  if with_progress 'starting fleet-updater' systemctl restart fleet-updater.service; then
     undo=:
-    [ -z "$settings" ] || undo=take_settings_back
+    [ -z "$settings" ] || undo=revert_settings
     unmark updater
-    say "+ fleet-updater $version runs"
+    say "+ fleet-updater $version is running"
     return 0
   fi
   show_log fleet-updater.service
   [ "$condition" != corrupt ] ||
-    die 'fleet-updater does not start: its journal cannot be trusted; go on with: fleet-updater repair'
-  die "fleet-updater $version does not start; see journalctl -u fleet-updater"
+    die 'fleet-updater failed to start: its journal is corrupt; run fleet-updater repair'
+  die "fleet-updater $version failed to start; see journalctl -u fleet-updater"
 }
 
-# The previous updater, on the deno and with the configuration that it ran with.
-take_updater_back() {
+# Restores the previous updater with its Deno and configuration.
+revert_updater() {
   restore_settings
   settings=''
-  for take_path in "$DENO" "$updater_path"; do
-    [ ! -e "$root$take_path.previous" ] || mv -f -T -- "$root$take_path.previous" "$root$take_path"
+  for revert_path in "$DENO" "$updater_path"; do
+    [ ! -e "$root$revert_path.previous" ] || mv -f -T -- "$root$revert_path.previous" "$root$revert_path"
   done
   put_link "$updater_before" "$UPDATER_LINK" updater
   if systemctl restart fleet-updater.service; then
     unmark updater
-    complain 'the previous fleet-updater runs again'
+    warn 'restored the previous fleet-updater'
   else
-    complain 'the previous fleet-updater does not start either; see journalctl -u fleet-updater'
+    warn 'the previous fleet-updater also failed to start; see journalctl -u fleet-updater'
   fi
 }
 
-# Whether the agent may be replaced now. Who has switched it since it was looked at knows better: an upgrade, or the end of
-# one that was interrupted.
+# Whether the agent may be replaced now. If an upgrade or a recovery has moved the link since we read it, that wins.
 agent_is_free() {
   [ "$live" = no ] || [ "$dry" = yes ] || ask_again
   agent_now=$(readlink -- "$root$AGENT_LINK" || :)
-  [ "$condition" != idle ] || [ "$agent_now" = "$agent_before" ] || condition=upgraded asked="it has another agent now"
-  # A rehearsal has no updater to ask that the device lacks.
+  [ "$condition" != idle ] || [ "$agent_now" = "$agent_before" ] ||
+    condition=upgraded answer='a different agent is now selected'
+  # A dry run stages no updater, so it may have none to ask.
   case $dry/$condition in */idle | yes/unknown) return 0 ;; esac
-  say "The agent is left alone while the device is $condition: $asked"
+  say "Leaving the agent unchanged ($condition): $answer"
   ! may_start || settle
   start=no
   return 1
@@ -1031,43 +1030,43 @@ agent_is_free() {
 put_agent() {
   agent_is_free || return 0
   if may_start && [ -n "$agent_before" ] && [ -x "$root$agent_before" ]; then
-    [ ! -e "$root$DENO.previous" ] || undo=take_agent_back
+    [ ! -e "$root$DENO.previous" ] || undo=revert_agent
     if [ "$agent_before" != "$agent_path" ]; then
       agent_failure=''
-      slowly "trying fleet-agent $version" self_test || agent_failure=$(self_test_failure)
-      # The test takes as long as an upgrade needs to begin, and that one is not to be undone.
-      agent_undo=$undo undo=take_settings_back
+      with_progress "testing fleet-agent $version" self_test || agent_failure=$(self_test_failure)
+      # An upgrade may have started during the self-test, and we must not undo it.
+      agent_undo=$undo undo=revert_settings
       agent_is_free || return 0
       undo=$agent_undo
       [ -z "$agent_failure" ] ||
-        die "the agent stays at ${agent_before##*/fleet-agent-v}: $version fails its self-test: $agent_failure"
-      undo=take_agent_back
+        die "the agent stays at ${agent_before##*/fleet-agent-v}: $version failed its self-test: $agent_failure"
+      undo=revert_agent
     fi
   fi
-  # A configuration alone is what the device was told, whether or not the agent gets READY with it now.
-  [ "$undo" != take_settings_back ] || undo=:
+  # A configuration-only change is kept even if the agent does not become READY with it.
+  [ "$undo" != revert_settings ] || undo=:
   put_link "$agent_path" "$AGENT_LINK" agent
 }
 
-# What the updater asks of a candidate, too: whether it works here, while the agent that the device has goes on. Its report
-# is one line; a program that does not get as far has said something else.
+# Runs the same self-test as the updater, while the current agent keeps running. The last line of output is the report,
+# or the error of a program that failed earlier.
 self_test() { as_agent -- "$root$agent_path" --self-test --config "$root$CONFIG/agent.json"; }
 self_test_failure() {
-  tail -n 1 "$work/said" | sed 's/.*"name":"\([^"]*\)","result":"failed","reason":"\([^"]*\).*/\1: \2/' | printable
+  tail -n 1 "$work/output" | sed 's/.*"name":"\([^"]*\)","result":"failed","reason":"\([^"]*\).*/\1: \2/' | printable
 }
 
-take_agent_back() {
-  if [ -e "$root$DENO.previous" ]; then take_updater_back; else take_settings_back; fi
+revert_agent() {
+  if [ -e "$root$DENO.previous" ]; then revert_updater; else revert_settings; fi
   put_link "$agent_before" "$AGENT_LINK" agent
   restart_agent
-  complain "the agent was switched back to ${agent_before##*/fleet-agent-v}; see journalctl -u fleet-agent"
+  warn "the agent was switched back to ${agent_before##*/fleet-agent-v}; see journalctl -u fleet-agent"
 }
 
-# What was put in place works, and stays.
+# Commits the changes by discarding the rollback state.
 settle() {
   undo=:
   rm -f -- "$root$DENO.previous" "$root$updater_path.previous"
-  # Former documents stay beside their successors, former secrets do not.
+  # Keep old JSON files, but not old secrets.
   for settle_name in $settings; do
     case $settle_name in *.json) ;; *) rm -f -- "$root$CONFIG/$settle_name.previous" ;; esac
   done
@@ -1080,7 +1079,7 @@ property() { property_of fleet-agent.service "$1" | printable; }
 wait_for_agent() {
   if ! marked agent && is_active fleet-agent.service; then
     settle
-    say "fleet-agent runs: $(property StatusText)"
+    say "fleet-agent is running: $(property StatusText)"
     return 0
   fi
   restart_agent
@@ -1099,18 +1098,18 @@ restart_agent() {
   systemctl restart --no-block fleet-agent.service || die 'cannot start fleet-agent'
 }
 
-# Follows the start with every new status; ends at READY, at the first exit, or when the time is over.
+# Prints each new status until the agent is READY, exits or times out.
 wait_until_ready() {
-  wait_seconds=0 wait_said=''
+  wait_seconds=0 wait_last_status=''
   while [ "$wait_seconds" -lt "$READY_SECONDS" ]; do
     wait_status=$(property StatusText)
-    if [ -n "$wait_status" ] && [ "$wait_status" != "$wait_said" ]; then
+    if [ -n "$wait_status" ] && [ "$wait_status" != "$wait_last_status" ]; then
       say "  fleet-agent: $wait_status"
-      wait_said=$wait_status
+      wait_last_status=$wait_status
     elif [ "$wait_seconds" -gt 0 ] && [ $((wait_seconds % 2)) = 0 ]; then
       say "  ... waiting for READY, $wait_seconds s"
     fi
-    # Until the job has begun, everything is still said of the process before.
+    # Until the job starts, the properties describe the previous process.
     if [ "$(property InvocationID)" != "$invocation_before" ]; then
       case $(property ActiveState)/$(property SubState) in
         active/*) return 0 ;;
@@ -1126,19 +1125,19 @@ wait_until_ready() {
 not_ready() {
   not_ready_code=$(property ExecMainStatus)
   show_log fleet-agent.service
-  complain "fleet-agent is not READY: ${wait_said:-no status} ($(property Result), exit code $not_ready_code)"
+  warn "fleet-agent is not READY: ${wait_last_status:-no status} ($(property Result), exit code $not_ready_code)"
   if [ "$undo" != : ]; then
-    take_agent_back
+    revert_agent
     undo=:
     ! wait_until_ready || unmark agent
     exit 1
   fi
   settle
   if [ "$not_ready_code" = "$EXIT_ENVIRONMENT" ] || [ "$wait_seconds" -ge "$READY_SECONDS" ]; then
-    complain 'everything is installed, and it goes on trying by itself; follow it with: journalctl -fu fleet-agent'
+    warn 'everything is installed, and the agent keeps retrying; follow it with: journalctl -fu fleet-agent'
     exit "$EXIT_ENVIRONMENT"
   fi
-  die 'see journalctl -u fleet-agent; after mending the configuration run this again'
+  die 'see journalctl -u fleet-agent, fix the configuration and run this again'
 }
 
 # ---- Uninstall ----
@@ -1147,7 +1146,7 @@ uninstall() {
   make_work
   deno_now=''
   ask_condition "$(installed_updater)"
-  # Without its updater a device has been half uninstalled, and nothing can be under way.
+  # No updater means a partial uninstall, so no upgrade can be in progress.
   [ -f "$(installed_updater)" ] || condition=idle
   require_idle
   if [ "$live" = yes ] && [ "$dry" = no ]; then stop_services; fi
@@ -1160,7 +1159,7 @@ uninstall() {
   remove /usr/lib/sysusers.d/harmony-fleet.conf
   remove /usr/lib/tmpfiles.d/harmony-fleet.conf
   for uninstall_mark in updater agent reload; do [ "$dry" = yes ] || unmark "$uninstall_mark"; done
-  # Last: as long as there is an updater, a run that was killed before can still ask it.
+  # Remove the updater last, so that a rerun after a kill can still query it.
   remove "$UPDATER_LINK"
   remove "$LIBRARY"
   if [ "$purge" = yes ]; then purge_data; else say "Kept: $CONFIG, $STATE and the user $ACCOUNT (--purge removes them)"; fi
@@ -1180,7 +1179,7 @@ stop_service() {
   ! is_stopped "$1" || return 0
   if [ "$undo" = : ]; then undo='systemctl start --no-block'; fi
   undo="$undo $1"
-  slowly "stopping ${1%.service}" systemctl stop "$1" || :
+  with_progress "stopping ${1%.service}" systemctl stop "$1" || :
   is_stopped "$1" || die "cannot stop ${1%.service}; nothing was removed"
 }
 
@@ -1200,7 +1199,7 @@ purge_data() {
       ! has loginctl || loginctl disable-linger "$ACCOUNT" 2>/dev/null || :
       rm -f -- "$root/var/lib/systemd/linger/$ACCOUNT"
       ! has loginctl || loginctl terminate-user "$ACCOUNT" 2>/dev/null || :
-      slowly "waiting for the last processes of $ACCOUNT" delete_user ||
+      with_progress "waiting for $ACCOUNT's processes to exit" delete_user ||
         die "cannot remove the user $ACCOUNT: $(head -n 1 "$work/userdel")"
       ! getent group "$ACCOUNT" >/dev/null || groupdel "$ACCOUNT"
     fi
@@ -1217,5 +1216,5 @@ main() {
   "$action"
 }
 
-# The last line: a script that was cut off on its way does nothing.
+# Keep this last, so that a truncated download does nothing.
 main "$@"

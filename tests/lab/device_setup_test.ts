@@ -72,7 +72,7 @@ async function setUp(story: Story): Promise<void> {
       `--nats-password-file ${SHARE}/password --artifact-ca-file ${SHARE}/ca.pem`,
   );
   figures["setupMs"] = Math.round(performance.now() - startMs);
-  assertStringIncludes(said, "Form compiled");
+  assertStringIncludes(said, "Using the compiled build");
   assertStringIncludes(said, "+ fleet-agent 1.0.0 is READY");
   await untilReady(story, "1.0.0");
   figures["agentRssMib"] = await residentMib(story, AGENT);
@@ -96,7 +96,7 @@ async function upgradeUpdater(story: Story): Promise<void> {
   const { device } = story;
   const agentPid = await device.property(AGENT, "MainPID");
   assertStringIncludes(await install(story, "1.0.0/install.sh"), "Nothing to change");
-  assertStringIncludes(await install(story, "1.1.0/install.sh"), "+ fleet-updater 1.1.0 runs");
+  assertStringIncludes(await install(story, "1.1.0/install.sh"), "+ fleet-updater 1.1.0 is running");
   assertMatch(await device.sh("fleet-updater status"), /^updater +1\.1\.0 /);
   assertEquals(await device.property(AGENT, "MainPID"), agentPid, "the agent goes on while the updater is replaced");
 }
@@ -128,7 +128,7 @@ async function rebootAndRemove(story: Story): Promise<void> {
     async () => await device.property(AGENT, "ActiveState") === "active",
     90_000,
   );
-  assertMatch(await install(story, "1.1.0/install.sh"), /Nothing to change\n.*fleet-agent runs/s);
+  assertMatch(await install(story, "1.1.0/install.sh"), /Nothing to change\n.*fleet-agent is running/s);
   await install(story, "1.1.0/install.sh --uninstall --purge");
   const left = await device.sh(
     "systemctl list-unit-files 'fleet-*' --no-legend || :; systemctl list-units --all 'fleet-*' --no-legend || :; " +

@@ -140,7 +140,7 @@ Deno.test("install.sh changes nothing when everything is as it should be, with o
     assertEquals(later, []);
   }));
 
-Deno.test("install.sh mends what was changed by hand", () =>
+Deno.test("install.sh repairs what was changed by hand", () =>
   InstallWorld.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = firstInstall(world, release);
@@ -180,7 +180,7 @@ Deno.test("install.sh --no-start starts nothing, and the next run does", () =>
     assertEquals((await world.orders()).filter((order) => / (?:start|restart|stop) /.test(order)), []);
     const { code, out } = await world.live(["--from", release]);
     assertEquals(code, 0);
-    assertStringIncludes(out, "+ fleet-updater 1.0.0 runs\n");
+    assertStringIncludes(out, "+ fleet-updater 1.0.0 is running\n");
     assertStringIncludes(out, "+ fleet-agent 1.0.0 is READY\n");
   }));
 
@@ -217,13 +217,13 @@ Deno.test("install.sh prepares an aarch64 image for pages of any size, unless it
     assertEquals(lacking.code, 1);
     assertStringIncludes(
       lacking.err,
-      "it needs deno 2.9; give --deno FILE, or a release with runtime/; --form compiled",
+      "it needs deno 2.9; use --deno FILE, or a release with runtime/; --form compiled",
     );
-    assertStringIncludes((await prepare(...aarch64, "--form=compiled")).out, "Form compiled for aarch64\n");
-    assertStringIncludes((await prepare("--arch=x86_64")).out, "Form compiled for x86_64\n");
+    assertStringIncludes((await prepare(...aarch64, "--form=compiled")).out, "Using the compiled build for aarch64\n");
+    assertStringIncludes((await prepare("--arch=x86_64")).out, "Using the compiled build for x86_64\n");
     await world.write(`${release}/runtime/aarch64/deno`, "the deno of the release");
     await world.sign(release);
-    assertStringIncludes((await prepare(...aarch64)).out, "Form script for aarch64\n");
+    assertStringIncludes((await prepare(...aarch64)).out, "Using the script build for aarch64\n");
   }));
 
 Deno.test("install.sh gives the agent's user rootless Podman where Podman is", () =>

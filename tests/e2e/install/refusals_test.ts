@@ -22,16 +22,16 @@ Deno.test("install.sh refuses an unsupported system in one line", () =>
     const args = firstInstall(world, await world.release("1.0.0"));
     const refused = (env: Record<string, string>, message: RegExp) => assertRefused(world, args, message, { env });
     await refused({ FAKE_KERNEL: "Darwin" }, /cannot install on Darwin/);
-    await refused({ FAKE_MACHINE: "armv7l" }, /cannot install on armv7l: there are programs for x86_64 and aarch64/);
+    await refused({ FAKE_MACHINE: "armv7l" }, /cannot install on armv7l: only x86_64 and aarch64 are supported/);
     await refused({ FAKE_MACHINE: "aarch64", FAKE_LONG_BIT: "32" }, /32-bit system on a 64-bit kernel/);
-    await refused({ FAKE_LIBC: "none" }, /glibc 2\.27 or newer is needed, this is another C library/);
-    await refused({ FAKE_LIBC: "glibc 2.26" }, /this is glibc 2\.26/);
+    await refused({ FAKE_LIBC: "none" }, /glibc 2\.27 or newer is required, found another C library/);
+    await refused({ FAKE_LIBC: "glibc 2.26" }, /found glibc 2\.26/);
     await refused({ FAKE_UID: "1000" }, /must run as root/);
-    await refused({ FAKE_SYSTEMD: "244" }, /systemd 245 or newer is needed, this is 244/);
-    await refused({ FAKE_SYSTEMD: "odd" }, /systemd 245 or newer is needed, this is another one/);
-    await refused({ FAKE_PAGESIZE: "16384" }, /the script form: it needs deno 2\.9/);
+    await refused({ FAKE_SYSTEMD: "244" }, /systemd 245 or newer is required, found 244/);
+    await refused({ FAKE_SYSTEMD: "odd" }, /systemd 245 or newer is required, found an unknown version/);
+    await refused({ FAKE_PAGESIZE: "16384" }, /the script build: it needs deno 2\.9/);
     await Deno.rename(world.device("/run/systemd/system"), world.device("/run/systemd/was"));
-    await refused({}, /systemd does not run this system/);
+    await refused({}, /this system is not running systemd/);
   }));
 
 Deno.test("install.sh accepts every glibc from 2.27", () =>
@@ -58,10 +58,10 @@ Deno.test("install.sh refuses a release that is not what its sums say, or not wh
     const program = join(release, "bin/x86_64/fleet-updater");
     const good = await Deno.readTextFile(program);
     await Deno.writeTextFile(program, `${good}\n# one byte more`);
-    await assertRefused(world, args, /bin\/x86_64\/fleet-updater is not what SHA256SUMS says/);
+    await assertRefused(world, args, /bin\/x86_64\/fleet-updater does not match SHA256SUMS/);
     await Deno.writeTextFile(program, good.replaceAll("1.0.0", "9.9.9"));
     await world.sign(release);
-    await assertRefused(world, args, /cannot use fleet-updater 1\.0\.0: --version says "fleet-updater 9\.9\.9/);
+    await assertRefused(world, args, /cannot use fleet-updater 1\.0\.0: --version printed "fleet-updater 9\.9\.9/);
     await Deno.writeTextFile(program, "#!/bin/sh\necho 'Illegal instruction' >&2\nexit 132\n");
     await world.sign(release);
     await assertRefused(world, args, /cannot run fleet-updater 1\.0\.0 on this machine: Illegal instruction/);
@@ -69,12 +69,12 @@ Deno.test("install.sh refuses a release that is not what its sums say, or not wh
     // cp says it too, in a line of its own.
     assertMatch((await world.live(args)).err, /install.sh: cannot read .*fleet-updater\n$/);
     await world.sign(release);
-    await assertRefused(world, [...args, "--form=compiled"], /has no fleet-updater for x86_64 in the compiled form/);
-    await assertRefused(world, [...args, "--sums-sha256", "0".repeat(64)], /not the one that --sums-sha256 names/);
+    await assertRefused(world, [...args, "--form=compiled"], /has no compiled build of fleet-updater for x86_64/);
+    await assertRefused(world, [...args, "--sums-sha256", "0".repeat(64)], /does not match --sums-sha256/);
     await assertRefused(world, ["--from", world.directory, ...args.slice(2)], /is not a release folder/);
     await Deno.writeTextFile(join(release, "VERSION"), "../../etc\n");
     await world.sign(release);
-    await assertRefused(world, args, /"\.\.\/\.\.\/etc" is no version/);
+    await assertRefused(world, args, /"\.\.\/\.\.\/etc" is not a valid version/);
   }));
 
 Deno.test("install.sh names what is wrong with its command line, and ends with 64", () =>
@@ -83,7 +83,7 @@ Deno.test("install.sh names what is wrong with its command line, and ends with 6
     const wrong = (args: string[], message: RegExp) =>
       assertRefused(world, ["--from", release, ...args], message, { code: 64 });
     const configured = ["--device-id=device-1", "--nats-server=tls://a"];
-    await wrong([], /no configuration yet: --device-id and --nats-server are needed/);
+    await wrong([], /no configuration yet: --device-id and --nats-server are required/);
     await wrong(["--colour"], /unknown option: --colour/);
     await wrong(["--device-id"], /--device-id needs a value/);
     await wrong(["--device-id="], /--device-id needs a value/);
@@ -98,7 +98,7 @@ Deno.test("install.sh names what is wrong with its command line, and ends with 6
       });
     }
     for (const url of ["http://a", "tls://user@a", 'tls://a"', "tls://a:123456", "tls://a b"]) {
-      await wrong(["--device-id=a", `--nats-server=${url}`], /--nats-server: must be like tls:\/\/host:4222/);
+      await wrong(["--device-id=a", `--nats-server=${url}`], /--nats-server: must look like tls:\/\/host:4222/);
     }
     await wrong([...configured, "--nats-user=a"], /--nats-user needs --nats-password-file/);
     await wrong([...configured, "--nats-password-file", world.path("password")], /needs --nats-user/);
@@ -107,8 +107,8 @@ Deno.test("install.sh names what is wrong with its command line, and ends with 6
     await wrong([...configured, ...two], /more than one login/);
     await wrong(["--form=tar"], /--form: "tar" is not compiled or script/);
     await wrong(["--arch=riscv64"], /--arch: "riscv64"/);
-    await wrong(["--purge"], /--purge belongs to --uninstall/);
-    await wrong([...configured, "--agent-config", world.path("password")], /stands instead of the options for NATS/);
+    await wrong(["--purge"], /--purge requires --uninstall/);
+    await wrong([...configured, "--agent-config", world.path("password")], /cannot be combined with the NATS/);
     await assertRefused(world, ["--from", "http://host/", ...configured], /neither a folder nor an https URL/, {
       code: 64,
     });
@@ -136,7 +136,7 @@ Deno.test("install.sh refuses to change the selected binary in place", () =>
     const program = join(release, "bin/x86_64/fleet-agent");
     await Deno.writeTextFile(program, `${await Deno.readTextFile(program)}# another one\n`);
     await world.sign(release);
-    await assertRefused(world, args, /another fleet-agent that also calls itself 1\.0\.0/);
+    await assertRefused(world, args, /a different build of fleet-agent 1\.0\.0/);
   }));
 
 Deno.test("install.sh does not run twice at once", () =>
@@ -145,7 +145,7 @@ Deno.test("install.sh does not run twice at once", () =>
     const lock = await Deno.open(world.device("/run/harmony-fleet-setup.lock"), { create: true, write: true });
     await lock.lock(true);
     try {
-      await assertRefused(world, args, /another install\.sh runs/);
+      await assertRefused(world, args, /another install\.sh is already running/);
     } finally {
       lock.close();
     }

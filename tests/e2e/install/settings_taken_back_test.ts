@@ -13,8 +13,8 @@ Deno.test("install.sh takes a configuration back with which the agent to switch 
     await world.tell("self-test", SELF_TEST);
     const { code, err } = await world.live([...firstInstall(world, release), "--switch-agent"]);
     assertEquals(code, 1);
-    assertStringIncludes(err, "fails its self-test: nats: wrong password\n");
-    assertStringIncludes(err, "the configuration is the one before again\n");
+    assertStringIncludes(err, "failed its self-test: nats: wrong password\n");
+    assertStringIncludes(err, "restored the previous configuration\n");
     assertEquals(await world.tree(world.device(CONFIG)), before);
     assertEquals(await actions(world), ["systemctl restart fleet-updater.service"]);
     // The updater has one, too: it runs with what it had.
@@ -38,7 +38,7 @@ Deno.test("install.sh takes a configuration back with which the updater does not
       world.path("updater.json"),
     ]);
     assertEquals(code, 1);
-    assertStringIncludes(err, "the previous fleet-updater runs again\n");
+    assertStringIncludes(err, "restored the previous fleet-updater\n");
     assertEquals(await world.tree(world.device(CONFIG)), before);
     assertEquals(await link(world, UPDATER_LINK), `${LIBRARY}/fleet-updater-v1.0.0`);
     assertEquals(await world.unitState("fleet-updater"), "active");
@@ -70,7 +70,7 @@ Deno.test("install.sh leaves the agent to an upgrade that began during the self-
     await world.tell("on-self-test", `ln -sfn ${target} "$FAKE_ROOT${AGENT_LINK}"\n`);
     const { code, out } = await world.live(["--from", release, "--switch-agent"]);
     assertEquals(code, 0);
-    assertStringIncludes(out, "The agent is left alone while the device is upgraded");
+    assertStringIncludes(out, "Leaving the agent unchanged (upgraded)");
     assertEquals(await link(world, AGENT_LINK), target);
     assertEquals(await actions(world), ["systemctl restart fleet-updater.service"]);
   }));
@@ -100,7 +100,7 @@ Deno.test("install.sh sets a device up that has no sub-ids for containers, and s
     const { code, err } = await world.live(firstInstall(world, await world.release("1.0.0")));
     assertEquals([code, err], [
       0,
-      "install.sh: cannot give fleet-agent sub-uids: it runs no containers until this is repeated\n",
+      "install.sh: cannot give fleet-agent sub-uids: containers will not run until you fix this and rerun install.sh\n",
     ]);
     assertEquals(await world.unitState("fleet-agent"), "active");
   }));

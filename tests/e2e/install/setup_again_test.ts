@@ -49,7 +49,7 @@ Deno.test("install.sh refuses while an upgrade is under way, and changes nothing
       assertEquals(code, 4);
       assertEquals(
         err,
-        "install.sh: refused: said by fleet-updater 1.0.0: code 4; run this again when the upgrade is over\n",
+        "install.sh: refused: said by fleet-updater 1.0.0: code 4; run this again when the upgrade has finished\n",
       );
     }
     assertEquals(await world.tree(), before);
@@ -99,7 +99,7 @@ Deno.test("install.sh goes no further when nobody can tell whether an upgrade is
     assertEquals(code, 1);
     assertMatch(
       err,
-      /^install\.sh: cannot tell whether an upgrade is under way: said by fleet-updater 1\.1\.0: code 75\n$/,
+      /^install\.sh: cannot determine whether an upgrade is in progress: said by fleet-updater 1\.1\.0: code 75\n$/,
     );
     assertEquals(await world.tree(), before);
   }));
@@ -111,7 +111,7 @@ Deno.test("install.sh replaces the updater of a quarantined device, and touches 
       await world.tell("idle-code", code);
       const run = await world.live(["--from", release, "--switch-agent"]);
       assertEquals([run.code, run.err], [0, ""]);
-      assertStringIncludes(run.out, `The agent is left alone while the device is ${word}: said by fleet-updater `);
+      assertStringIncludes(run.out, `Leaving the agent unchanged (${word}): said by fleet-updater `);
       assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.0.0`);
       assertEquals(await link(world, UPDATER_LINK), `${LIBRARY}/fleet-updater-v1.1.0`);
       assertFalse((await actions(world)).some((order) => order.includes("fleet-agent")));
@@ -129,10 +129,13 @@ Deno.test("install.sh starts an updater that has ended during an upgrade, and re
     await world.tell("fail-fleet-updater-v1.0.0", "");
     const rehearsed = await world.live(["--from", release, "--dry-run"]);
     assertEquals(rehearsed.code, 4);
-    assertStringIncludes(rehearsed.err, "fleet-updater does not run: go on without --dry-run and --no-start\n");
+    assertStringIncludes(
+      rehearsed.err,
+      "fleet-updater is not running: run this again without --dry-run and --no-start\n",
+    );
     const { code, err, out } = await world.live(["--from", release, "--switch-agent"]);
     assertEquals([code, err], [0, ""]);
-    assertStringIncludes(out, "The agent is left alone while the device is interrupted: said by fleet-updater ");
+    assertStringIncludes(out, "Leaving the agent unchanged (interrupted): said by fleet-updater ");
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.0.0`);
     assertEquals(await link(world, UPDATER_LINK), `${LIBRARY}/fleet-updater-v1.1.0`);
     assertEquals(await world.unitState("fleet-updater"), "active");
@@ -156,7 +159,10 @@ Deno.test("install.sh does not switch an agent back that the end of an upgrade h
     );
     const { code, err, out } = await world.live(["--from", release]);
     assertEquals([code, err], [0, ""]);
-    assertStringIncludes(out, "The agent is left alone while the device is upgraded: it has another agent now\n");
+    assertStringIncludes(
+      out,
+      "Leaving the agent unchanged (upgraded): a different agent is now selected\n",
+    );
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.0.0`);
   }));
 
@@ -165,7 +171,7 @@ Deno.test("install.sh says why the agent is not READY, and whether it goes on tr
     const args = firstInstall(world, await world.release("1.0.0"));
     await world.tell("exits-fleet-agent.service.status", "step=nats: connecting to nats.example");
     for (
-      const [agent, wanted, text] of [["75", 75, /it goes on trying by itself/], ["78", 1, /run this again/]] as const
+      const [agent, wanted, text] of [["75", 75, /the agent keeps retrying/], ["78", 1, /run this again/]] as const
     ) {
       await world.tell("exits-fleet-agent.service", agent);
       const { code, err } = await world.live(args);
@@ -210,7 +216,7 @@ Deno.test("install.sh installs the script form with the deno that it is given, b
     const args = [...firstInstall(world, release), "--deno", Deno.execPath()];
     const { code, err, out } = await world.live(args, { env: { FAKE_PAGESIZE: "16384" } });
     assertEquals([code, err], [0, ""]);
-    assertStringIncludes(out, "Form script for x86_64\n");
+    assertStringIncludes(out, "Using the script build for x86_64\n");
     assertStringIncludes(await Deno.readTextFile(world.device(`${LIBRARY}/fleet-agent-v1.0.0`)), "(script)");
     const deno = await Deno.stat(world.device(`${LIBRARY}/deno`));
     assertEquals([deno.size, (deno.mode ?? 0) & 0o777], [(await Deno.stat(Deno.execPath())).size, 0o755]);

@@ -32,11 +32,11 @@ Deno.test("install.sh takes the previous updater back when the new one does not 
     await world.tell("on-stop-fleet-updater.service", `echo 78 >"$FAKE_STATE/idle-code"\n`);
     const { code, err } = await world.live(["--from", release]);
     assertEquals(code, 1);
-    assertMatch(err, /fleet-updater 1\.1\.0 does not start; .*\n.*the previous fleet-updater runs again\n$/);
+    assertMatch(err, /fleet-updater 1\.1\.0 failed to start; .*\n.*restored the previous fleet-updater\n$/);
     await assertRuns(world, "1.0.0", "1.0.0");
     for (const name of ["idle-code", "on-stop-fleet-updater.service"]) await Deno.remove(world.path("state", name));
     await world.tell("fail-fleet-updater-v1.0.0", "");
-    assertMatch((await world.live(["--from", release])).err, /the previous fleet-updater does not start either/);
+    assertMatch((await world.live(["--from", release])).err, /the previous fleet-updater also failed to start/);
     for (const version of ["1.0.0", "1.1.0"]) await Deno.remove(world.path("state", `fail-fleet-updater-v${version}`));
     assertEquals((await world.live(["--from", release])).code, 0);
     await assertRuns(world, "1.0.0", "1.1.0");
@@ -61,7 +61,7 @@ Deno.test("install.sh does not touch the agent for one that fails its self-test"
     await world.tell("self-test", '{"name":"nats","result":"failed","reason":"no answer"}');
     const { code, err } = await world.live(["--from", release, "--switch-agent"]);
     assertEquals(code, 1);
-    assertEquals(err, "install.sh: the agent stays at 1.0.0: 1.1.0 fails its self-test: nats: no answer\n");
+    assertEquals(err, "install.sh: the agent stays at 1.0.0: 1.1.0 failed its self-test: nats: no answer\n");
     await assertRuns(world, "1.0.0", "1.1.0");
     assertFalse((await actions(world)).some((order) => order.includes("fleet-agent")));
     const [tried] = (await world.orders()).filter((order) => order.startsWith("systemd-run"));
@@ -142,7 +142,7 @@ Deno.test("install.sh enables the agent of a device that waits for repair", () =
       // With a corrupt journal the updater does not start either.
       if (idleCode === "78") await world.tell("fail-fleet-updater.service", "");
       const { code, err } = await world.live(["--from", release]);
-      if (idleCode === "78") assertMatch(err, /its journal cannot be trusted; go on with: fleet-updater repair\n$/);
+      if (idleCode === "78") assertMatch(err, /its journal is corrupt; run fleet-updater repair\n$/);
       assertEquals(code, idleCode === "78" ? 1 : 0, err);
       assertEquals(await enabled(), ["fleet-agent.service", "fleet-updater.service"]);
     }

@@ -31,7 +31,7 @@ Deno.test("install.sh shows nothing of an agent's that root's terminal would obe
     const order = "\x1b]0;owned\x07\x9b2J\u009b2J";
     await world.tell("self-test", `{"name":"config","result":"failed","reason":"${order}"}`);
     const failed = await world.live(["--from", release, "--switch-agent"]);
-    assertStringIncludes(failed.err, "1.1.0 fails its self-test: config: ?]0;owned?");
+    assertStringIncludes(failed.err, "1.1.0 failed its self-test: config: ?]0;owned?");
     await Deno.remove(world.path("state", "self-test"));
     await world.tell("exits-fleet-agent.service", "1");
     await world.tell("exits-fleet-agent.service.status", order);
@@ -44,7 +44,7 @@ Deno.test("install.sh shows nothing of an agent's that root's terminal would obe
     await world.sign(release);
     await Deno.remove(world.device(`${LIBRARY}/fleet-agent-v1.1.0`));
     const tried = await world.live(["--from", release, "--switch-agent"]);
-    assertStringIncludes(tried.err, 'cannot use fleet-agent 1.1.0: --version says "?]0;owned?');
+    assertStringIncludes(tried.err, 'cannot use fleet-agent 1.1.0: --version printed "?]0;owned?');
     for (const { err, out } of [failed, ended, tried]) assertFalse(/[^\n -~]/.test(err + out), err + out);
   }));
 
@@ -66,7 +66,7 @@ for (const shell of ["dash", "bash"]) {
         const { code, stderr } = await child.output();
         return [code, new TextDecoder().decode(stderr)];
       };
-      const refused = [64, "install.sh: install.sh comes through a pipe: give --from; see install.sh --help\n"];
+      const refused = [64, "install.sh: --from is required when install.sh is piped; see install.sh --help\n"];
       const before = await world.tree();
       assertEquals(await run(["-s", "--", ...options], text), refused);
       assertEquals(await run(["-c", text, shell, ...options]), refused);

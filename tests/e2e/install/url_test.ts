@@ -36,7 +36,7 @@ Deno.test("install.sh takes a release from an https URL, and fetches nothing tha
     const { code, err, out } = await install();
     assertEquals([code, err], [0, ""]);
     assertStringIncludes(out, "+ fleet-agent 1.0.0 is READY\n");
-    assertMatch(out, /^Not checked: whether https:.* serves the release that was built; --sums-sha256 does that\n/);
+    assertMatch(out, /^Warning: trusting https:.*; use --sums-sha256 to verify the release\n/);
     const fromFolder = await world.tree();
     const requested = host.requests.length;
     assertStringIncludes((await install()).out, "Nothing to change\n");
@@ -48,10 +48,10 @@ Deno.test("install.sh takes only the release whose digest it is told", () =>
   served(async ({ install, release }) => {
     const digest = createHash("sha256").update(await Deno.readFile(join(release, "SHA256SUMS"))).digest("hex");
     const { code, out } = await install("--sums-sha256", digest);
-    assertEquals([code, out.includes("Not checked")], [0, false]);
+    assertEquals([code, out.includes("Warning: trusting")], [0, false]);
     const other = await install("--sums-sha256", digest.replace(/^./, (first) => first === "0" ? "1" : "0"));
     assertEquals(other.code, 1);
-    assertMatch(other.err, /its SHA256SUMS is not the one that --sums-sha256 names\n$/);
+    assertMatch(other.err, /its SHA256SUMS does not match --sums-sha256\n$/);
   }));
 
 Deno.test("install.sh takes nothing from a host that it does not trust, that lies, redirects or breaks off", () =>
@@ -67,7 +67,7 @@ Deno.test("install.sh takes nothing from a host that it does not trust, that lie
     const path = "bin/x86_64/fleet-updater";
     const bytes = await Deno.readFile(join(release, path));
     host.answer(`/fleet/${path}`, { kind: "file", bytes: bytes.subarray(1) });
-    await refused(/fleet-updater is not what SHA256SUMS says\n$/);
+    await refused(/fleet-updater does not match SHA256SUMS\n$/);
     host.answer(`/fleet/${path}`, { kind: "redirect", status: 302, location: `${host.origin}/fleet/VERSION` });
     await refused(/cannot fetch https:.*\/fleet\/bin\/x86_64\/fleet-updater\n$/);
     host.answer(`/fleet/${path}`, { kind: "truncated", bytes, afterBytes: 10 });
