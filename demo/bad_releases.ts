@@ -23,7 +23,7 @@ const SECOND_PRIORITY = 11;
 export const FIRST_BAD_RELEASES: readonly BadRelease[] = [
   {
     name: "never-ready",
-    what: "starts and never says READY",
+    what: "starts but never reports READY",
     deviceId: "device-1",
     build: { version: "1.2.1", defect: "never-ready" },
     end: { phases: ROLLED_BACK, reason: "NeverReady", failureClass: "version" },
@@ -44,7 +44,7 @@ export const FIRST_BAD_RELEASES: readonly BadRelease[] = [
   },
   {
     name: "wrong-version",
-    what: "has another version compiled in",
+    what: "contains the wrong version",
     deviceId: "device-4",
     build: { version: "1.9.9" },
     claims: "1.2.4",
@@ -63,7 +63,7 @@ export const FIRST_BAD_RELEASES: readonly BadRelease[] = [
 export const SECOND_BAD_RELEASES: readonly BadRelease[] = [
   {
     name: "wrong-sha256",
-    what: "names another SHA-256",
+    what: "has the wrong SHA-256",
     deviceId: "device-4",
     build: { version: "1.2.6" },
     sha256: "0".repeat(64),
@@ -72,7 +72,7 @@ export const SECOND_BAD_RELEASES: readonly BadRelease[] = [
   },
   {
     name: "too-large",
-    what: "is one byte larger than it allows",
+    what: "exceeds its size limit by one byte",
     deviceId: "device-5",
     build: { version: "1.2.7" },
     maxBytesChange: -1,

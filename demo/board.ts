@@ -9,6 +9,8 @@ import { type BucketName, BUCKETS } from "../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../contracts/codec.ts";
 import { deviceInfo } from "../contracts/device.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../contracts/limits.ts";
+import { pause } from "../lib/async.ts";
+import { systemClock } from "../lib/deadline.ts";
 import type { Fleet } from "../tests/fleet/fleet.ts";
 import type { FleetDevice } from "../tests/fleet/fleet_device.ts";
 import {
@@ -22,8 +24,8 @@ import {
 } from "./show/device_news.ts";
 import type { Screen } from "./show/screen.ts";
 
-/** Between two looks at an updater that works, in ms. */
-const LOOK_INTERVAL_MS = 300;
+/** How often to poll a busy updater. */
+const POLL_INTERVAL_MS = 300;
 
 /** Follows the devices and shows every change, until it is closed. */
 export class Board {
@@ -45,7 +47,7 @@ export class Board {
     this.#running = [
       this.#watch(BUCKETS.deviceInfo, deviceInfo, DEVICE_DOCUMENT_MAX_BYTES, withInfo),
       this.#watch(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES, withStatus),
-      ...fleet.devices.map((device) => this.#lookAt(device)),
+      ...fleet.devices.map((device) => this.#poll(device)),
     ];
     this.#show([]);
   }
@@ -92,25 +94,15 @@ export class Board {
     }
   }
 
-  async #lookAt(device: FleetDevice): Promise<void> {
+  async #poll(device: FleetDevice): Promise<void> {
     while (!this.#ending.signal.aborted) {
       const status = this.#news.get(device.id)?.status ?? null;
       if (status !== null && !isTerminalPhase(status.phase)) {
         const seen = (await device.state())?.transaction?.status;
         if (seen !== undefined) this.#change(device.id, (news) => withStatus(news, seen));
       }
-      await this.#pause();
+      await pause(systemClock, POLL_INTERVAL_MS, this.#ending.signal);
     }
-  }
-
-  async #pause(): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const onEnd = () => resolve();
-    const timer = setTimeout(onEnd, LOOK_INTERVAL_MS);
-    this.#ending.signal.addEventListener("abort", onEnd, { once: true });
-    await promise;
-    clearTimeout(timer);
-    this.#ending.signal.removeEventListener("abort", onEnd);
   }
 
   #change(id: string, change: (news: DeviceNews) => DeviceNews): void {

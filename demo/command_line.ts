@@ -8,32 +8,31 @@ import { parseArgs } from "node:util";
 /** What `--help` prints. */
 export const HELP_TEXT = `usage: ./dev demo [--keep] [--plain]
 
-Shows a whole fleet on this machine, from nothing: a nats-server, an HTTPS host for artifacts, the operator, and five
-devices, each with its updater and its agent. Everything is the real program; nothing is simulated, nothing needs root,
-and nothing is left behind. It takes less than a minute.
+Runs a whole fleet on this machine: nats-server, an HTTPS artifact host, the operator, and five devices with an updater
+and an agent each. These are the real programs. The demo needs no root, takes under a minute and cleans up after itself.
 
 What you will see:
-  1. five devices appear, are put into a group, and upgrade to a new agent
-  2. seven bad releases: each is refused or rolled back, and the agent that ran before runs on
-  3. the updater is killed in the middle of a switch; it recovers, and the release is tried again
-  4. one good release brings all five to one version
-Then the figures: how long an upgrade takes, how long a device is without an agent, how long a rollback takes.
+  1. five devices register, join a group and upgrade
+  2. seven bad releases are rejected or rolled back, leaving the previous agent running
+  3. the updater is killed during a switch and recovers; the release is retried
+  4. one good release brings all five devices to the same version
+It ends with timings for upgrades, agent downtime and rollbacks.
 
 Options:
-  --keep    leave the fleet running at the end, until Ctrl-C, and say how to drive it with fleetctl
-  --plain   one line for each change instead of a live table; so it is without a terminal and with NO_COLOR
-  --help    print this text
+  --keep    keep the fleet running until Ctrl-C, and show how to use it with fleetctl
+  --plain   print a line per change instead of a live table (the default without a terminal, or with NO_COLOR)
+  --help    show this help
 
 Exit codes:
-  0    every step ended as it must
-  1    a step did not: what was expected and what was found is printed, and the logs are kept
-  64   the command line is wrong
+  0    all checks passed
+  1    a check failed; the demo prints the expected and actual result, and keeps the logs
+  64   usage error
   130  interrupted by Ctrl-C (143 by SIGTERM); everything is cleaned up
 
-Lines that begin with $ are commands as you would type them. Words of this demo:
-  release   names a version of the agent, its artifact with its SHA-256, and the devices that shall run it
-  attempt   one try of one release on one device; a failed one is not repeated by itself
-  READY     the agent says that it works: configuration, NATS, updater and desired state have been checked
+Lines that start with $ are commands you could type yourself. Terms:
+  release   an agent version, its artifact and SHA-256, and the devices that should run it
+  attempt   one try of a release on a device; a failed attempt is not retried automatically
+  READY     the agent has checked its configuration, NATS, the updater and its desired state
 `;
 
 /** What a command line asks for. */

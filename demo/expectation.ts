@@ -7,7 +7,7 @@ import type { AgentUpgradeStatus, UpgradePhase } from "../contracts/agent_upgrad
 import { wrapText } from "./show/wrap_text.ts";
 
 /** One comparison. */
-export interface Finding {
+export interface CheckResult {
   readonly what: string;
   readonly met: boolean;
   /** Both sides in words; the same when it is met. */
@@ -52,7 +52,7 @@ export function expectEqual(
   what: string,
   expected: string | number | boolean,
   found: string | number | boolean,
-): Finding {
+): CheckResult {
   return { what, met: expected === found, expected: String(expected), found: String(found) };
 }
 
@@ -63,16 +63,16 @@ export function expectEqual(
  * @param expected How it must end
  * @param found How it ended
  */
-export function expectEnd(what: string, expected: ExpectedEnd, found: FoundEnd): Finding {
+export function expectEnd(what: string, expected: ExpectedEnd, found: FoundEnd): CheckResult {
   const { status, selected, lives } = found;
   return expectEqual(
     what,
-    endText(expected.phases, expected.reason, expected.failureClass, `${expected.runs} runs`),
+    endText(expected.phases, expected.reason, expected.failureClass, `${expected.runs} is running`),
     endText(
       status.transitions.map(({ phase }) => phase),
       status.reason,
       status.failureClass,
-      lives ? `${selected} runs` : `no agent runs, ${selected} is selected`,
+      lives ? `${selected} is running` : `no agent is running, ${selected} is selected`,
     ),
   );
 }
@@ -100,15 +100,15 @@ export function tally(texts: readonly string[]): string {
 
 /** Lines are broken before this many characters. */
 const WIDTH_CHARS = 100;
-/** What follows the first line of a finding stands under its text. */
+/** What follows the first line of a result stands under its text. */
 const INDENT = " ".repeat(9);
 
 /**
- * A finding as lines; one that is not met has the two sides below one another.
+ * A result as lines; one that is not met has the two sides below one another.
  *
- * @param finding The finding
+ * @param result The result
  */
-export function findingLines({ what, met, expected, found }: Finding): string {
+export function resultLines({ what, met, expected, found }: CheckResult): string {
   if (met) return `  ok     ${wrapText(`${what}: ${found}`, WIDTH_CHARS, INDENT).trimStart()}`;
   return `  WRONG  ${what}\n${INDENT}expected  ${expected}\n${INDENT}found     ${found}\n`;
 }

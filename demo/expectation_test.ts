@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { statusComplete, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
-import { COMPLETES, expectEnd, expectEqual, findingLines, REFUSED, ROLLED_BACK, tally } from "./expectation.ts";
+import { COMPLETES, expectEnd, expectEqual, REFUSED, resultLines, ROLLED_BACK, tally } from "./expectation.ts";
 
 const ROLLED_BACK_END = {
   phases: ROLLED_BACK,
@@ -18,11 +18,11 @@ Deno.test("expectEnd() is met by exactly that end", () => {
       lives: true,
     }).met,
   );
-  const finding = expectEnd("it", ROLLED_BACK_END, FOUND);
-  assert(finding.met, finding.found);
+  const result = expectEnd("it", ROLLED_BACK_END, FOUND);
+  assert(result.met, result.found);
   assertEquals(
-    finding.found,
-    "preparing > stopping > starting > rolling-back > failed (ExitedBeforeReady, version); 1.3.0 runs",
+    result.found,
+    "preparing > stopping > starting > rolling-back > failed (ExitedBeforeReady, version); 1.3.0 is running",
   );
 });
 
@@ -42,23 +42,23 @@ Deno.test("expectEnd() is not met when one thing differs", () => {
     assert(!met, what);
     assert(expected !== found, what);
   }
-  assertStringIncludes(differing[4]?.found ?? "", "no agent runs, 1.3.0 is selected");
+  assertStringIncludes(differing[4]?.found ?? "", "no agent is running, 1.3.0 is selected");
 });
 
 Deno.test("expectEnd() does not take a reason where none is expected", () => {
   assert(!expectEnd("it", { phases: ROLLED_BACK, runs: "1.3.0" }, FOUND).met);
 });
 
-Deno.test("findingLines() has one line for what is met, and both sides for what is not", () => {
-  assertEquals(findingLines(expectEqual("exit code", 0, 0)), "  ok     exit code: 0\n");
+Deno.test("resultLines() has one line for what is met, and both sides for what is not", () => {
+  assertEquals(resultLines(expectEqual("exit code", 0, 0)), "  ok     exit code: 0\n");
   assertEquals(
-    findingLines(expectEqual("exit code", 0, 7)),
+    resultLines(expectEqual("exit code", 0, 7)),
     "  WRONG  exit code\n         expected  0\n         found     7\n",
   );
 });
 
-Deno.test("findingLines() breaks what is long", () => {
-  const text = findingLines(expectEnd("device-2, a release that exits 0 before READY", ROLLED_BACK_END, FOUND));
+Deno.test("resultLines() breaks what is long", () => {
+  const text = resultLines(expectEnd("device-2, a release that exits 0 before READY", ROLLED_BACK_END, FOUND));
   const lines = text.trimEnd().split("\n");
   assertEquals(lines.length, 2);
   assert(lines.every((line) => line.length <= 100), text);

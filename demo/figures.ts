@@ -88,11 +88,11 @@ export function seconds(ms: number): string {
 export function figureLines(figures: RunFigures, artifactBytes: number, totalMs: number): string {
   const { complete, gap, rollback } = figures;
   const rows: [string, string][] = [
-    ["an upgrade, from its attempt to complete", spreadText(complete, "upgrades")],
-    ["  of it without an agent: stop to READY", spreadText(gap, "upgrades")],
-    ["a rollback, until the previous agent is READY", spreadText(rollback, "rollbacks")],
-    ["an artifact (script form)", byteSize(artifactBytes)],
-    ["the whole demo", seconds(totalMs)],
+    ["upgrade, from attempt to complete", spreadText(complete, "upgrades")],
+    ["  agent downtime, from stop to READY", spreadText(gap, "upgrades")],
+    ["rollback, until the previous agent is READY", spreadText(rollback, "rollbacks")],
+    ["artifact size (script build)", byteSize(artifactBytes)],
+    ["total demo time", seconds(totalMs)],
   ];
   const width = Math.max(...rows.map(([name]) => name.length));
   return rows.map(([name, value]) => `  ${name.padEnd(width)}  ${value}\n`).join("");

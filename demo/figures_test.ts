@@ -29,11 +29,11 @@ Deno.test("figureLines() has a line for each figure, and says when there is none
   const figures = { complete: { count: 10, medianMs: 1_949, maxMs: 3_051 }, gap: null, rollback: null };
   assertEquals(
     figureLines(figures, 243_948, 34_400),
-    "  an upgrade, from its attempt to complete       median 1.9 s, max 3.1 s (10 upgrades)\n" +
-      "    of it without an agent: stop to READY        none\n" +
-      "  a rollback, until the previous agent is READY  none\n" +
-      "  an artifact (script form)                      238.2 KiB\n" +
-      "  the whole demo                                 34.4 s\n",
+    "  upgrade, from attempt to complete            median 1.9 s, max 3.1 s (10 upgrades)\n" +
+      "    agent downtime, from stop to READY         none\n" +
+      "  rollback, until the previous agent is READY  none\n" +
+      "  artifact size (script build)                 238.2 KiB\n" +
+      "  total demo time                              34.4 s\n",
   );
 });
 

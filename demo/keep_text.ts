@@ -19,23 +19,23 @@ export interface KeptFleet {
  */
 export function keepText({ directory, manifests, configFile, natsUrl }: KeptFleet): string {
   return `
-The fleet runs on until you press Ctrl-C here. In another terminal:
+The fleet keeps running until you press Ctrl-C here. In another terminal:
 
   export PATH=${directory}:$PATH FLEETCTL_CONFIG=${configFile}
   cd ${manifests}
 
-  fleetctl get devices                        # who is there, and is it well
-  fleetctl describe device device-3           # its upgrade step by step
-  fleetctl get releases                       # how far each release has come
-  fleetctl watch devices                      # a line for every change
+  fleetctl get devices                        # list devices and their health
+  fleetctl describe device device-3           # show one device's upgrade history
+  fleetctl get releases                       # show rollout progress
+  fleetctl watch devices                      # follow changes
 
-  fleetctl delete release agent-2-0           # the next priority decides: device-2 goes back to 1.3.0, and
+  fleetctl delete release agent-2-0           # the next priority wins: device-2 returns to 1.3.0;
                                               # the others stay, since their next release has failed on them
-  fleetctl apply -f agent-2-0.yaml            # and device-2 goes to 2.0.0 again
+  fleetctl apply -f agent-2-0.yaml            # upgrade device-2 to 2.0.0 again
 
-  fleet-updater status --root ${directory}/d1   # what the device itself knows; d1 to d5
-  tail -f ${directory}/d1/updater.log           # what its updater and agent log
+  fleet-updater status --root ${directory}/d1   # local status (d1 to d5)
+  tail -f ${directory}/d1/updater.log           # updater and agent logs
 
-The login of fleetctl stands in a file beside its configuration. NATS listens on ${natsUrl}.
+The password for fleetctl is in a file next to its configuration. NATS listens on ${natsUrl}.
 `;
 }

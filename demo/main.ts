@@ -40,16 +40,16 @@ async function run(keep: boolean, plain: boolean): Promise<number> {
   const directory = await makeDemoDirectory();
   stopOnSignals(stopping, directory);
   stopOnDefects(stopping);
-  const screen = openScreen(plain, () => stopping.abort(new Stopped("Nobody reads", EXIT.outputClosed)));
+  const screen = openScreen(plain, () => stopping.abort(new Stopped("Output closed", EXIT.outputClosed)));
   let keepsLogs = true;
   try {
-    const isWell = await runDemo({ directory, screen, keep, signal: stopping.signal });
-    keepsLogs = !isWell;
-    return isWell ? EXIT.ok : EXIT.wrong;
+    const passed = await runDemo({ directory, screen, keep, signal: stopping.signal });
+    keepsLogs = !passed;
+    return passed ? EXIT.ok : EXIT.wrong;
   } catch (error) {
     await throwIfStopping(stopping.signal).catch(() => {});
     const { aborted, reason } = stopping.signal;
-    if (!(reason instanceof Stopped)) return await tellDefect(aborted ? reason : error, directory);
+    if (!(reason instanceof Stopped)) return await reportDefect(aborted ? reason : error, directory);
     keepsLogs = false;
     screen.lines(`\n${reason.message}; everything is cleaned up.\n`);
     return reason.exitCode;
@@ -62,7 +62,7 @@ async function run(keep: boolean, plain: boolean): Promise<number> {
 }
 
 /** One line for a person; where it happened goes to the logs. */
-async function tellDefect(error: unknown, directory: string): Promise<number> {
+async function reportDefect(error: unknown, directory: string): Promise<number> {
   complain(errorText(error));
   const stack = error instanceof Error ? error.stack ?? "" : "";
   await Deno.writeTextFile(`${directory}/demo.log`, `${errorText(error)}\n${stack}\n`);

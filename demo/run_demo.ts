@@ -4,6 +4,7 @@
  * @module
  */
 import { errorText } from "../contracts/errors.ts";
+import { aborted } from "../lib/async.ts";
 import { Board } from "./board.ts";
 import { appearAndUpgrade } from "./chapters/appear.ts";
 import { recoverCrash } from "./chapters/recover_crash.ts";
@@ -30,21 +31,21 @@ export interface DemoOptions {
  * Runs the demo. Nothing that it started runs when it returns or throws; the directory stays.
  *
  * @param options How
- * @returns whether every step ended as it must
+ * @returns whether every check passed
  */
 export async function runDemo({ directory, screen, keep, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
-  screen.lines("Harmony Fleet: a whole fleet on this machine. ./dev demo --help explains it.\n");
+  screen.lines("Harmony Fleet: a whole fleet on this machine. See ./dev demo --help for details.\n");
   const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what));
   screen.activity(null);
   const board = new Board(world.fleet, screen);
   try {
     const story = new Story(world, screen, board, signal);
-    await tell(story);
-    if (story.isWell) tellFigures(story, performance.now() - startMs);
-    tellOutcome(story);
+    await runChapters(story);
+    if (story.passed) printFigures(story, performance.now() - startMs);
+    printOutcome(story);
     if (keep) await stayUp(story);
-    return story.isWell;
+    return story.passed;
   } finally {
     screen.activity("stopping the fleet");
     try {
@@ -56,8 +57,8 @@ export async function runDemo({ directory, screen, keep, signal }: DemoOptions):
   }
 }
 
-/** Tells the chapters in order; one that does not end as it must is the last. */
-async function tell(story: Story): Promise<void> {
+/** Runs the chapters in order, and stops after the first that fails. */
+async function runChapters(story: Story): Promise<void> {
   let failedAttempt: string | undefined;
   let failedAtMs = 0;
   const chapters = [
@@ -75,7 +76,7 @@ async function tell(story: Story): Promise<void> {
   try {
     for (const chapter of chapters) {
       await chapter();
-      if (!story.isWell) return;
+      if (!story.passed) return;
     }
   } catch (error) {
     await throwIfStopping(story.signal);
@@ -86,18 +87,18 @@ async function tell(story: Story): Promise<void> {
   }
 }
 
-function tellFigures({ screen, upgrades, rollbacks, artifactBytes }: Story, totalMs: number): void {
-  screen.heading("Figures of this run");
+function printFigures({ screen, upgrades, rollbacks, artifactBytes }: Story, totalMs: number): void {
+  screen.heading("Measurements");
   screen.lines(figureLines(runFigures(upgrades, rollbacks), artifactBytes, totalMs));
 }
 
-function tellOutcome({ findings, screen, isWell }: Story): void {
-  const wrong = findings.filter(({ met }) => !met).length;
+function printOutcome({ results, screen, passed }: Story): void {
+  const wrong = results.filter(({ met }) => !met).length;
   screen.lines(
-    isWell
-      ? `\nEvery step ended as it must (${findings.length} checks).\n`
-      : `\n${wrong} of ${findings.length} checks did not come out as they must; see the lines with WRONG.\n`,
-    isWell ? "good" : "bad",
+    passed
+      ? `\nAll ${results.length} checks passed.\n`
+      : `\n${wrong} of ${results.length} checks failed; see the lines marked WRONG.\n`,
+    passed ? "good" : "bad",
   );
 }
 
@@ -109,9 +110,7 @@ async function stayUp({ screen, world, signal }: Story): Promise<void> {
     natsUrl: world.fleet.server.url,
   }));
   if (signal.aborted) return;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  signal.addEventListener("abort", () => resolve(), { once: true });
-  await promise;
+  await aborted(signal);
   // Whoever presses Ctrl-C has seen enough; anything else is an error.
   if (!(signal.reason instanceof Stopped)) throw signal.reason;
 }

@@ -1,21 +1,28 @@
 /**
  * What every chapter works with: the fleet, the screen, commands that are shown, waits that are announced, and the
- * findings.
+ * results.
  *
  * @module
  */
 import { type AgentUpgradeStatus, isTerminalPhase } from "../contracts/agent_upgrade.ts";
 import type { DeviceStatus } from "../contracts/device_resource.ts";
 import type { Board } from "./board.ts";
-import { type ExpectedEnd, expectEnd, expectEqual, type Finding, findingLines, type FoundEnd } from "./expectation.ts";
+import {
+  type CheckResult,
+  type ExpectedEnd,
+  expectEnd,
+  expectEqual,
+  type FoundEnd,
+  resultLines,
+} from "./expectation.ts";
 import type { Screen } from "./show/screen.ts";
 import { throwIfStopping } from "./stopping.ts";
 import type { DemoWorld } from "./world/demo_world.ts";
 
 /** Longest wait for anything in the demo, in ms: several times what a busy machine needs. */
 const WAIT_TIMEOUT_MS = 60_000;
-/** Between two looks, in ms: the fleet needs the processor more. */
-const LOOK_INTERVAL_MS = 50;
+/** Long enough to leave the CPU to the fleet. */
+const POLL_INTERVAL_MS = 50;
 
 /** Last lines of a log that are shown. */
 const LOG_LINES = 5;
@@ -31,7 +38,7 @@ export class Story {
   readonly screen: Screen;
   readonly board: Board;
   readonly signal: AbortSignal;
-  readonly findings: Finding[] = [];
+  readonly results: CheckResult[] = [];
   /** Ends of the good upgrades, for the figures. */
   readonly upgrades: AgentUpgradeStatus[] = [];
   /** Ends of the attempts that were rolled back, for the figures. */
@@ -49,9 +56,9 @@ export class Story {
     this.signal = signal;
   }
 
-  /** Whether every step so far ended as it must. */
-  get isWell(): boolean {
-    return this.findings.every(({ met }) => met);
+  /** Whether every check so far has passed. */
+  get passed(): boolean {
+    return this.results.every(({ met }) => met);
   }
 
   /** Ends all waits: what runs side by side ends when one of it has ended the story. */
@@ -60,9 +67,9 @@ export class Story {
   }
 
   /** Records a comparison and shows it. */
-  check(finding: Finding): void {
-    this.findings.push(finding);
-    this.screen.lines(findingLines(finding), finding.met ? "good" : "bad");
+  check(result: CheckResult): void {
+    this.results.push(result);
+    this.screen.lines(resultLines(result), result.met ? "good" : "bad");
   }
 
   /**
@@ -108,7 +115,7 @@ export class Story {
           this.check(expectEqual(what, `within ${WAIT_TIMEOUT_MS / 1_000} s`, "not yet"));
           throw new StoryEnded(`${what} did not come`);
         }
-        await new Promise((resolve) => setTimeout(resolve, LOOK_INTERVAL_MS));
+        await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
       }
     });
   }
@@ -119,7 +126,7 @@ export class Story {
     if (ended === null) return;
     await throwIfStopping(this.signal);
     const last = (await Deno.readTextFile(ended.logFile)).trimEnd().split("\n").slice(-LOG_LINES).join("\n");
-    this.check(expectEqual(ended.program, "runs", `has ended; its log ends with\n${last}`));
+    this.check(expectEqual(ended.program, "running", `exited; its log ends with\n${last}`));
     throw new StoryEnded(`${ended.program} has ended`);
   }
 

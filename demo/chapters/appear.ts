@@ -10,18 +10,17 @@ import { DEVICE_IDS, GROUP } from "../world/demo_world.ts";
 
 const VERSION = "1.1.0";
 
-/** Tells it. */
 export async function appearAndUpgrade(story: Story): Promise<void> {
   const { screen, world } = story;
-  screen.heading("1. Five devices appear, and upgrade");
+  screen.heading("1. Five devices register and upgrade");
   screen.say(
-    "Each device has an updater, which runs an agent. The agent reports to NATS; at its first word the operator makes " +
-      "a Device of it, without a group. What is in no group gets nothing.",
+    "Each device runs an updater and an agent. When an agent first reports to NATS, the operator registers a " +
+      "Device for it. A new device has no groups, so nothing targets it yet.",
   );
   for (const id of DEVICE_IDS) {
     await story.deviceStatus(
       id,
-      "its resource",
+      "registration",
       ({ step, liveness, desiredReason }) =>
         step === undefined && liveness === "Online" && desiredReason === "NoGroups",
     );
@@ -40,7 +39,7 @@ export async function appearAndUpgrade(story: Story): Promise<void> {
 }
 
 async function giveGroup(story: Story): Promise<void> {
-  story.screen.say(`A person decides who belongs to the fleet: all five go into the group "${GROUP}".`);
+  story.screen.say(`You decide which devices belong to the fleet. Add all five to the group "${GROUP}":`);
   await story.fleetctl("apply", "-f", "devices.yaml");
 }
 
@@ -48,14 +47,14 @@ async function upgradeAll(story: Story): Promise<void> {
   const { screen, world } = story;
   const release = await world.publish({ name: "agent-1-1", build: { version: VERSION } });
   story.artifactBytes = release.artifactBytes;
-  screen.say("A release names a version of the agent, where its bytes are, their SHA-256, and who shall run it:");
+  screen.say("A release specifies an agent version, its URL and SHA-256, and the devices that should run it:");
   screen.command(`cat ${release.file}`);
   screen.output(release.text);
   await story.fleetctl("apply", "-f", release.file, "--dry-run");
   screen.say(
-    "Applied, it makes the operator write one attempt for each device. The agent hands it to its updater, which " +
-      "fetches the artifact over TLS, checks it, tries it with --self-test, stops the old agent, moves one link, and " +
-      "starts the new one. READY=1 from the new agent commits; nothing else does.",
+    "Once you apply it, the operator writes an attempt for each device. The agent passes it to the updater, " +
+      "which downloads and verifies the artifact, runs its self-test, stops the old agent, switches a link and " +
+      "starts the new one. The upgrade is committed only when the new agent reports READY.",
   );
   await story.fleetctl("apply", "-f", release.file);
   await checkEveryUpgrade(story, VERSION);

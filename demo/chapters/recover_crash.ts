@@ -17,14 +17,13 @@ const NAME = "agent-1-3";
 const SLOW_START = 'if (!Deno.args.includes("--self-test") && !Deno.args.includes("--version")) ' +
   "await new Promise((resolve) => setTimeout(resolve, 1500));";
 
-/** Tells it. */
 export async function recoverCrash(story: Story): Promise<void> {
   const { screen, world } = story;
   const device = world.fleet.device(DEVICE);
   screen.heading("3. The updater is killed in the middle of a switch");
   screen.say(
-    `${DEVICE} gets a good release, whose agent takes a second to start. While it starts, SIGKILL ends the updater: the ` +
-      "old agent is stopped, the link points at the new one, and nobody is there to decide. A power cut leaves the same journal.",
+    `${DEVICE} gets a good release that is slow to start. We kill the updater during that start, after it has ` +
+      "stopped the old agent and switched the link. A power cut would leave the same journal.",
   );
   const plan = { name: NAME, build: { version: VERSION, prelude: SLOW_START }, deviceId: DEVICE, priority: PRIORITY };
   const release = await world.publish(plan);
@@ -38,8 +37,8 @@ export async function recoverCrash(story: Story): Promise<void> {
     ({ desiredReason }) => desiredReason === "RolledBack",
   );
   screen.say(
-    'The journal said "activating", so the updater has put the previous agent back before it did anything else. The ' +
-      "binary was not to blame, and the operator does not guess: a person says that it may be tried again.",
+    'The journal said "activating", so the restarted updater first restored the previous agent. The binary was ' +
+      "not at fault, but the operator retries only when you ask:",
   );
   await story.fleetctl("release", "retry", NAME);
   const again = await story.endOf(DEVICE, VERSION, failed);
@@ -55,13 +54,13 @@ async function killInSwitch(story: Story, device: FleetDevice): Promise<string |
   });
   await device.killUpdater();
   board.saw(DEVICE, starting);
-  board.note(DEVICE, "SIGKILL: the updater is gone, nobody watches the start");
-  story.check(expectEqual(`${DEVICE}, the journal of the killed updater`, "activating", await journalPhase(device)));
-  board.note(DEVICE, "the updater is started again and reads its journal");
+  board.note(DEVICE, "SIGKILL: the updater dies while the agent is starting");
+  story.check(expectEqual(`${DEVICE}, journal phase after the kill`, "activating", await journalPhase(device)));
+  board.note(DEVICE, "the updater restarts and reads its journal");
   device.startUpdater();
   await story.wait(`${DEVICE}, its updater`, async () => await device.state() !== null);
   board.note(DEVICE, null);
-  const { status } = await story.checkEnd("an updater that was killed", DEVICE, VERSION, {
+  const { status } = await story.checkEnd("recovery after the kill", DEVICE, VERSION, {
     phases: ROLLED_BACK,
     reason: "Interrupted",
     failureClass: "environment",

@@ -13,21 +13,21 @@ const PREVIOUS = "1.1.0";
 /** The one whose post-mortem is shown. */
 const SHOWN = "device-3";
 
-/** Tells it. @returns the attempt of {@link SHOWN} that failed, which must never be repeated */
+/** @returns the attempt of {@link SHOWN} that failed, which must never be repeated */
 export async function refuseBadReleases(story: Story): Promise<string | undefined> {
   const { screen } = story;
   screen.heading("2. Seven bad releases");
   screen.say(
-    "Now the same with releases that are broken on purpose, one for each device: a selector names the device, and a " +
-      "higher priority puts it before the good release. Whatever is wrong, 1.1.0 must run on in the end. An agent that " +
-      `never says READY is given ${seconds(START_TIMEOUT_MS)} here, four minutes on a device.`,
+    "Now each device gets a deliberately broken release, with a higher priority than the good one. Every device " +
+      `must end up running 1.1.0. The READY timeout is ${seconds(START_TIMEOUT_MS)} here, and four minutes on a ` +
+      "real device.",
   );
   await applyAll(story, FIRST_BAD_RELEASES);
   const first = new Map(FIRST_BAD_RELEASES.map((release) => [release.deviceId, checkBad(story, release)]));
   const second = async () => {
     // A device takes one attempt after the other.
     await Promise.all(SECOND_BAD_RELEASES.map(({ deviceId }) => first.get(deviceId)));
-    screen.say("Two devices are done already; they get the two whose document does not fit the artifact.");
+    screen.say("Two devices are already done. They get releases whose manifest does not match the artifact.");
     await applyAll(story, SECOND_BAD_RELEASES);
     await Promise.all(SECOND_BAD_RELEASES.map((release) => checkBad(story, release)));
   };
@@ -60,7 +60,7 @@ async function showPostMortem(story: Story): Promise<string | undefined> {
     );
   }
   await story.fleetctl("get", "devices");
-  screen.say("What the person on call asks next is why. The device has sent what is left of the candidate:");
+  screen.say("Why did it fail? The device has sent a post-mortem:");
   await story.fleetctl("describe", "device", SHOWN);
   const status = await world.fleet.status(SHOWN);
   const { exitCode, lastLines = [] } = status?.postMortem ?? {};
@@ -71,15 +71,15 @@ async function showPostMortem(story: Story): Promise<string | undefined> {
     lastLines.at(-1) ?? "none",
   ));
   screen.say(
-    '"Failed before" is why the operator leaves it at that: it remembers the identity of the failed release (version, ' +
-      "artifact, revision), and what has failed on a device is not tried there again, until the release itself changes " +
-      'or a person says "fleetctl release retry". A selector or a label changes nothing about it.',
+    "The operator remembers which release failed on which device, by version, artifact and revision. It does " +
+      'not try again until one of those changes or you run "fleetctl release retry". Editing a selector or a ' +
+      "label does not trigger a retry.",
   );
   for (const { deviceId } of FIRST_BAD_RELEASES) {
     const ended = await world.fleet.status(deviceId);
     const written = await world.intent(deviceId);
     story.check(expectEqual(
-      `${deviceId}, a further attempt of what has failed`,
+      `${deviceId}, retries of the failed release`,
       "none",
       written?.attemptId === ended?.attemptId ? "none" : `${written?.attemptId}`,
     ));
@@ -96,7 +96,7 @@ export async function checkNeverRetried(
   const written = await story.world.intent(SHOWN);
   story.check(expectEqual(
     `${SHOWN}, ${seconds(performance.now() - sinceMs)} later`,
-    "still the attempt that failed",
-    written?.attemptId === failedAttempt ? "still the attempt that failed" : `attempt ${written?.attemptId}`,
+    "still not retried",
+    written?.attemptId === failedAttempt ? "still not retried" : `attempt ${written?.attemptId}`,
   ));
 }

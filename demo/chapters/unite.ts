@@ -12,13 +12,12 @@ const VERSION = "2.0.0";
 const NAME = "agent-2-0";
 const PRIORITY = 30;
 
-/** Tells it. */
 export async function uniteFleet(story: Story): Promise<void> {
   const { screen, world } = story;
   screen.heading("4. One good release for all");
   screen.say(
-    "Whatever has failed before, a device takes the next release at once. This one has the highest priority, so it " +
-      "decides for all five; the bad ones need not even be deleted.",
+    "Earlier failures do not block the next release. This one has the highest priority, so it wins on all five " +
+      "devices even though the bad releases still exist.",
   );
   const release = await world.publish({ name: NAME, build: { version: VERSION }, priority: PRIORITY });
   await story.fleetctl("apply", "-f", release.file);
@@ -27,7 +26,7 @@ export async function uniteFleet(story: Story): Promise<void> {
   await story.fleetctl("get", "releases");
   const devices = await world.devices();
   story.check(expectEqual(
-    "devices in the end",
+    "final state",
     `${DEVICE_IDS.length} x agent ${VERSION}, UpToDate, Online`,
     tally(devices.map(({ status }) => `agent ${status?.agentVersion}, ${status?.desiredReason}, ${status?.liveness}`)),
   ));

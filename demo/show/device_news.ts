@@ -84,7 +84,7 @@ export function deviceRow(news: DeviceNews): DeviceRow {
   }
   if (note !== null) return { device, agent, phase: "-", happens: note, tone: "bad" };
   if (step === null) return { device, agent, phase: "-", happens: "not seen yet", tone: "faint" };
-  const happens = step === "ready" ? "READY, nothing to do" : `starts, at step ${step}`;
+  const happens = step === "ready" ? "READY, nothing to do" : `starting, at step ${step}`;
   return { device, agent, phase: "-", happens, tone: undefined };
 }
 
@@ -98,8 +98,8 @@ export function changedRows(before: DeviceNews, after: DeviceNews): DeviceRow[] 
   const { status } = after;
   if (after.note !== null && after.note !== before.note) return [deviceRow(after)];
   if (status === null) {
-    const told = after.step === before.step || (after.step !== "ready" && before.step !== null);
-    return told ? [] : [deviceRow(after)];
+    const reported = after.step === before.step || (after.step !== "ready" && before.step !== null);
+    return reported ? [] : [deviceRow(after)];
   }
   const known = status.attemptId === before.status?.attemptId ? before.status?.transitions.length ?? 0 : 0;
   return status.transitions.slice(known).map((_, index) => transitionRow(before, status, known + index));
@@ -125,15 +125,15 @@ function happensIn(phase: UpgradePhase, status: AgentUpgradeStatus, previous: st
   const { targetVersion: target = "?", reason = "?", failureClass = "?" } = status;
   switch (phase) {
     case "preparing":
-      return `${target} is fetched, checked and tried (--self-test); ${previous} works on`;
+      return `${target}: download, verify, self-test; ${previous} keeps running`;
     case "stopping":
-      return `${previous} finishes what it does and stops`;
+      return `${previous} is draining`;
     case "starting":
-      return `${target} starts`;
+      return `${target} is starting`;
     case "complete":
-      return `${target} is READY and stays`;
+      return `${target} is READY and committed`;
     case "rolling-back":
-      return `${reason}: ${previous} is brought back`;
+      return `${reason}: ${previous} is being restored`;
     case "failed":
       return wasSwitched(status)
         ? `${reason} (${failureClass}): ${previous} is back and READY`

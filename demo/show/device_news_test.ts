@@ -21,9 +21,9 @@ Deno.test("a device appears with its first word, and is told of again when it is
   const starting = withInfo(NEW, info("1.3.0", "device-info"));
   const further = withInfo(starting, info("1.3.0", "updater"));
   assertEquals(deviceRow(NEW).happens, "not seen yet");
-  assertEquals(changedRows(NEW, starting).map(({ happens }) => happens), ["starts, at step device-info"]);
+  assertEquals(changedRows(NEW, starting).map(({ happens }) => happens), ["starting, at step device-info"]);
   assertEquals(changedRows(starting, further), []);
-  assertEquals(deviceRow(further).happens, "starts, at step updater");
+  assertEquals(deviceRow(further).happens, "starting, at step updater");
   const [row] = changedRows(further, withInfo(further, info("1.3.0", "ready")));
   assertEquals(row, {
     device: "device-1",
@@ -52,7 +52,7 @@ Deno.test("a rollback ends with the version before, and says why", () => {
   const found = withStatus(READY, statusRolledBack);
   const rows = changedRows(READY, found);
   assertEquals(rows.slice(-2).map(({ agent, happens }) => `${agent} ${happens}`), [
-    "- ExitedBeforeReady: 1.3.0 is brought back",
+    "- ExitedBeforeReady: 1.3.0 is being restored",
     "1.3.0 ExitedBeforeReady (version): 1.3.0 is back and READY",
   ]);
   assertEquals(deviceRow(found).agent, "1.3.0");

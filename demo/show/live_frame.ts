@@ -11,7 +11,7 @@ const COLUMNS: readonly Column<DeviceRow>[] = [
   { title: "DEVICE", cell: ({ device }) => device },
   { title: "AGENT", cell: ({ agent }) => agent },
   { title: "PHASE", cell: ({ phase, tone }) => ({ text: phase, tone }) },
-  { title: "WHAT HAPPENS", cuttable: true, cell: ({ happens }) => happens },
+  { title: "ACTIVITY", cuttable: true, cell: ({ happens }) => happens },
 ];
 
 /** A phase has up to 15 letters; the column is not to move when one changes. */

@@ -11,7 +11,7 @@ import { ACTIVITY_AFTER_MS, type Screen, type Sink } from "./screen.ts";
 import { StoryText } from "./story_text.ts";
 
 const PROSE_WIDTH_CHARS = 100;
-/** Between two looks at the clock, in ms. */
+/** How often the elapsed time is redrawn. */
 const TICK_MS = 500;
 /** A line that is too long is cut by the terminal and not continued on the next one, which would move the frame. */
 const WRAP_OFF = "\u001b[?7l";

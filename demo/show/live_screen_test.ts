@@ -34,7 +34,7 @@ Deno.test("the table is redrawn in place, below the story", () => {
         "  Some prose.",
         "",
         "",
-        "  DEVICE    AGENT  PHASE            WHAT HAPPENS",
+        "  DEVICE    AGENT  PHASE            ACTIVITY",
         "  device-1  1.0.0  complete         c",
         "  device-2  1.0.0  preparing        d",
         "  ... waiting: device-2",

@@ -40,25 +40,25 @@ export class StoryText {
   /** What a command printed, or a file holds. */
   output(text: string): string {
     const lines = text.replace(/\n+$/, "").split("\n");
-    return this.#told(`${lines.map((line) => line === "" ? "\n" : `    ${line}\n`).join("")}\n`);
+    return this.#append(`${lines.map((line) => line === "" ? "\n" : `    ${line}\n`).join("")}\n`);
   }
 
   /** Lines as they are. */
   lines(text: string): string {
-    return this.#told(text);
+    return this.#append(text);
   }
 
   /** Puts an empty line before a part, unless there is one, or the last line is of the same kind. */
   #apart(text: string, kind?: string): string {
     const isNext = this.#tail.endsWith("\n\n") || (kind !== undefined && this.#lastLine.startsWith(kind));
-    return this.#told(isNext ? text : `\n${text}`);
+    return this.#append(isNext ? text : `\n${text}`);
   }
 
   get #lastLine(): string {
     return this.#tail.trimEnd().split("\n").at(-1) ?? "";
   }
 
-  #told(text: string): string {
+  #append(text: string): string {
     this.#tail = `${this.#tail}${text}`.slice(-TAIL_CHARS);
     return text;
   }

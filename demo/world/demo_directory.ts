@@ -20,8 +20,8 @@ export async function makeDemoDirectory(): Promise<string> {
   if (longest <= UNIX_SOCKET_PATH_MAX_BYTES) return directory;
   await Deno.remove(directory);
   throw new FleetError(
-    `Cannot use ${directory}: a socket in it would have a path of ${longest} bytes, at most ` +
-      `${UNIX_SOCKET_PATH_MAX_BYTES}; set TMPDIR to a shorter folder`,
+    `Cannot use ${directory}: a socket path would be ${longest} bytes, but the limit is ` +
+      `${UNIX_SOCKET_PATH_MAX_BYTES}; set TMPDIR to a shorter path`,
     { code: "E_USAGE" },
   );
 }

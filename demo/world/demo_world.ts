@@ -108,8 +108,8 @@ export class DemoWorld {
       sha256: sha256 ?? artifact.sha256,
       maxBytes: artifact.sizeBytes + maxBytesChange,
       group: GROUP,
-      ...(deviceId === undefined ? {} : { deviceId }),
-      ...(priority === undefined ? {} : { priority }),
+      deviceId,
+      priority,
     };
     const file = `${name}.yaml`;
     const text = releaseManifest(release, Deno.build.arch);

@@ -14,9 +14,9 @@ export interface ReleaseText {
   readonly maxBytes: number;
   readonly group: string;
   /** The one device that it is for; all of the group when it is left out. */
-  readonly deviceId?: string;
+  readonly deviceId?: string | undefined;
   /** The highest decides. Default 0 */
-  readonly priority?: number;
+  readonly priority?: number | undefined;
 }
 
 /**
@@ -46,7 +46,7 @@ spec:
 export function releaseManifest(release: ReleaseText, arch: string): string {
   const { name, version, url, sha256, maxBytes, group, deviceId, priority = 0 } = release;
   const selector = deviceId === undefined
-    ? "{}  # every device of the group"
+    ? "{}  # every device in the group"
     : `{matchLabels: {device-id: ${deviceId}}}`;
   return `apiVersion: ${API_VERSION}
 kind: AgentRelease

@@ -9,29 +9,29 @@ const REFUSED = "preparing > failed";
 /** What must have been checked and found, white space aside. */
 const ENDS = [
   "devices without a group: 5 x agent 1.0.0, NoGroups",
-  ...IDS.map((id) => `${id}, 1.1.0: ${COMPLETES}; 1.1.0 runs`),
-  `device-1, a release that starts and never says READY: ${ROLLED_BACK} (NeverReady, version); 1.1.0 runs`,
-  `device-2, a release that exits 0 before READY: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 runs`,
-  `device-3, a release that exits 1: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 runs`,
-  `device-4, a release that has another version compiled in: ${REFUSED} (VersionMismatch, version); 1.1.0 runs`,
-  `device-5, a release that fails its self-test: ${REFUSED} (SelfTestFailed, version); 1.1.0 runs`,
-  `device-4, a release that names another SHA-256: ${REFUSED} (DigestMismatch, policy); 1.1.0 runs`,
-  `device-5, a release that is one byte larger than it allows: ${REFUSED} (FetchTooLarge, policy); 1.1.0 runs`,
+  ...IDS.map((id) => `${id}, 1.1.0: ${COMPLETES}; 1.1.0 is running`),
+  `device-1, a release that starts but never reports READY: ${ROLLED_BACK} (NeverReady, version); 1.1.0 is running`,
+  `device-2, a release that exits 0 before READY: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 is running`,
+  `device-3, a release that exits 1: ${ROLLED_BACK} (ExitedBeforeReady, version); 1.1.0 is running`,
+  `device-4, a release that contains the wrong version: ${REFUSED} (VersionMismatch, version); 1.1.0 is running`,
+  `device-5, a release that fails its self-test: ${REFUSED} (SelfTestFailed, version); 1.1.0 is running`,
+  `device-4, a release that has the wrong SHA-256: ${REFUSED} (DigestMismatch, policy); 1.1.0 is running`,
+  `device-5, a release that exceeds its size limit by one byte: ${REFUSED} (FetchTooLarge, policy); 1.1.0 is running`,
   "device-3, exit code in the post-mortem: 1",
-  ...IDS.map((id) => `${id}, a further attempt of what has failed: none`),
-  "device-2, the journal of the killed updater: activating",
-  `device-2, an updater that was killed: ${ROLLED_BACK} (Interrupted, environment); 1.1.0 runs`,
-  `device-2, 1.3.0 again: ${COMPLETES}; 1.3.0 runs`,
-  ...IDS.map((id) => `${id}, 2.0.0: ${COMPLETES}; 2.0.0 runs`),
-  "devices in the end: 5 x agent 2.0.0, UpToDate, Online",
+  ...IDS.map((id) => `${id}, retries of the failed release: none`),
+  "device-2, journal phase after the kill: activating",
+  `device-2, recovery after the kill: ${ROLLED_BACK} (Interrupted, environment); 1.1.0 is running`,
+  `device-2, 1.3.0 again: ${COMPLETES}; 1.3.0 is running`,
+  ...IDS.map((id) => `${id}, 2.0.0: ${COMPLETES}; 2.0.0 is running`),
+  "final state: 5 x agent 2.0.0, UpToDate, Online",
 ];
 
 const FIGURES = [
-  /an upgrade, from its attempt to complete +median [0-9.]+ s, max [0-9.]+ s \(10 upgrades\)/,
-  /of it without an agent: stop to READY +median [0-9.]+ s, max [0-9.]+ s \(10 upgrades\)/,
-  /a rollback, until the previous agent is READY +median [0-9.]+ s, max [0-9.]+ s \(4 rollbacks\)/,
-  /an artifact \(script form\) +[0-9.]+ KiB/,
-  /the whole demo +[0-9.]+ s/,
+  /upgrade, from attempt to complete +median [0-9.]+ s, max [0-9.]+ s \(10 upgrades\)/,
+  /agent downtime, from stop to READY +median [0-9.]+ s, max [0-9.]+ s \(10 upgrades\)/,
+  /rollback, until the previous agent is READY +median [0-9.]+ s, max [0-9.]+ s \(4 rollbacks\)/,
+  /artifact size \(script build\) +[0-9.]+ KiB/,
+  /total demo time +[0-9.]+ s/,
 ];
 
 function assertTold(output: string): void {
@@ -39,7 +39,7 @@ function assertTold(output: string): void {
   for (const end of ENDS) assertStringIncludes(words, `ok ${end}`);
   for (const figure of FIGURES) assertMatch(output, figure);
   assert(!output.includes("WRONG"), output);
-  assertMatch(output, /Every step ended as it must \([0-9]+ checks\)\./);
+  assertMatch(output, /All [0-9]+ checks passed\./);
   // Commands as a person would type them, and what they printed.
   for (const command of ["get devices", "apply -f agent-1-1.yaml --dry-run", "describe device device-3"]) {
     assertStringIncludes(output, `  $ fleetctl ${command}\n    `);
@@ -48,7 +48,7 @@ function assertTold(output: string): void {
   assert(!output.includes("\u001b"), "plain lines have no controls");
 }
 
-/** The README shows a run; its commands and findings must be those of this one. */
+/** The README shows a run; its commands and results must be those of this one. */
 async function assertPictured(output: string): Promise<void> {
   const readme = await Deno.readTextFile(new URL("../../../README.md", import.meta.url));
   const [, picture = ""] = /<!-- demo:[^]*?```text\n([^]*?)```/.exec(readme) ?? [];
@@ -56,7 +56,7 @@ async function assertPictured(output: string): Promise<void> {
   assert(shown.length > 15, "README.md has no picture of the demo");
   const told = output.replaceAll(/\s+/g, " ");
   for (const line of shown.map((text) => text.trim().replaceAll(/\s+/g, " "))) {
-    if (!line.startsWith("Every step")) assertStringIncludes(told, ` ${line} `);
+    if (!line.endsWith("checks passed.")) assertStringIncludes(told, ` ${line} `);
   }
 }
 
@@ -102,7 +102,7 @@ Deno.test("--keep leaves a fleet that can be driven as it says, until Ctrl-C", a
   assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent-2-0 +UpToDate/);
   assertStringIncludes(await inOtherTerminal(status), "2.0.0");
   assertStringIncludes(await inOtherTerminal(deleting), "agentrelease/agent-2-0 deleted");
-  await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and stays\n[^]*device-2 +1\.3\.0 +complete/);
+  await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and committed\n[^]*device-2 +1\.3\.0 +complete/);
   assertEquals(await demo.end("SIGINT"), 0, demo.output);
   await assertNothingLeft(demo);
 });
@@ -144,7 +144,7 @@ Deno.test("a program that ends by itself ends the demo at once, and its log is s
   assertEquals(await demo.end(), 1, demo.output);
   assertMatch(
     demo.output,
-    / {2}WRONG {2}fleet-operator\n +expected {2}runs\n +found {5}has ended; .*\n(?:.*\n)*.*operator stopped/,
+    / {2}WRONG {2}fleet-operator\n +expected {2}running\n +found {5}exited; .*\n(?:.*\n)*.*operator stopped/,
   );
   assertEquals(await demo.processes(), 0);
 });
