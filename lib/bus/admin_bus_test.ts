@@ -25,7 +25,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "compareStreamConfig() tells what may be updated from what may not, and takes what the server leaves out",
+  name: "compareStreamConfig() separates mutable from immutable settings, and accepts omitted defaults",
   permissions: "none",
   fn() {
     const [spec] = BUCKET_SPECS;

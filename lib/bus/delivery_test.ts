@@ -74,7 +74,7 @@ function openReader() {
   };
 }
 
-Deno.test("CaughtUp: the last of what was there ends it", async () => {
+Deno.test("CaughtUp: finishes at the last existing entry", async () => {
   const reader = openReader();
   reader.caughtUp.entry(3, 1);
   assertEquals(reader.asked, 0);
@@ -98,7 +98,7 @@ Deno.test("CaughtUp: a count that reaches zero too early does not end it", async
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: what came while it asked counts", async () => {
+Deno.test("CaughtUp: entries that arrive during the query count", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   reader.caughtUp.entry(9, 3);
@@ -106,7 +106,7 @@ Deno.test("CaughtUp: what came while it asked counts", async () => {
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: a count that never reaches zero is made up for by the server's idleness", async () => {
+Deno.test("CaughtUp: an idle heartbeat covers for a count that never reaches zero", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 2);
   reader.caughtUp.idle();
@@ -132,7 +132,7 @@ Deno.test("CaughtUp: an empty bucket, and one that is emptied", async () => {
   assertEquals(emptied.times, 1);
 });
 
-Deno.test("CaughtUp: under steady writes the first answer stands", async () => {
+Deno.test("CaughtUp: under steady writes the target does not move", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   await reader.answer(10);
@@ -142,7 +142,7 @@ Deno.test("CaughtUp: under steady writes the first answer stands", async () => {
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: nothing after its end", async () => {
+Deno.test("CaughtUp: no callback after stop()", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   reader.caughtUp.stop();

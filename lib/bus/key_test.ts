@@ -13,7 +13,7 @@ function isRefused(check: (text: string) => void, text: string): boolean {
 }
 
 Deno.test({
-  name: "checkKey() takes keys, and nothing that means more in a subject",
+  name: "checkKey() accepts keys and refuses subject syntax",
   permissions: "none",
   fn() {
     for (const key of ["a", "device-1", "d.x", "a._generation", "A=/b.C_1"]) checkKey(key);

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { AbortableQueue } from "./watch.ts";
 
-Deno.test("AbortableQueue gives items in order, to a taker that came before or after them", async () => {
+Deno.test("AbortableQueue gives items in order, whether they are pushed before or after take()", async () => {
   const queue = new AbortableQueue<number>(new AbortController().signal);
   const first = queue.take();
   for (const item of [1, 2, 3]) queue.push(item);

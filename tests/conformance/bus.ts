@@ -47,7 +47,7 @@ function infoBucket(world: BusWorld): Promise<KvBucket> {
 }
 
 function testWrites(test: RegisterTest): void {
-  test("put() writes, get() reads what stands there with its revision and time", async (world) => {
+  test("put() writes, get() reads the value with its revision and time", async (world) => {
     const bucket = await infoBucket(world);
     assertEquals(bucket.name, BUCKETS.deviceInfo);
     assertEquals(await bucket.get("a"), null);
@@ -114,7 +114,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals((await bucket.get("a"))?.value.length, limit);
   });
 
-  test("keys that are none are refused, with no request", async (world) => {
+  test("invalid keys are refused without a request", async (world) => {
     const bucket = await infoBucket(world);
     for (
       const key of ["", ".a", "a.", "a..b", "a b", "*", "a.>", "ä", "a\r\nb", "x".repeat(BUCKET_KEY_MAX_CHARS + 1)]
@@ -164,11 +164,11 @@ function testReads(test: RegisterTest): void {
     for (const key of ["a", "b", "c", "d"]) await bucket.put(key, bytes("1"));
     const from = await bucket.put("a", bytes("2"));
     const changes = async (filter: string) => {
-      const told: string[] = [];
+      const delivered: string[] = [];
       const { lastRevision } = await bucket.snapshot(filter, (entry) => {
-        told.push(`${entry.deleted ? "-" : "+"}${entry.key}`);
+        delivered.push(`${entry.deleted ? "-" : "+"}${entry.key}`);
       }, from);
-      return [told.join(" "), lastRevision];
+      return [delivered.join(" "), lastRevision];
     };
     assertEquals(await changes(">"), ["+a", from]);
     await bucket.delete("b");
@@ -252,7 +252,7 @@ function testReads(test: RegisterTest): void {
     assertEquals((await aborted.next()).done, true);
   });
 
-  test("a watch that its user leaves gives its consumer back", async (world) => {
+  test("leaving a watch releases its consumer", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     for await (const event of bucket.watch(">", new AbortController().signal)) {
       assertEquals(event.kind, "current");

@@ -83,7 +83,7 @@ export function testBusFaults(test: RegisterTest): void {
     await lasting.end();
   });
 
-  test("a watch outlives its bucket, and follows the one that is made anew", async (world) => {
+  test("a watch outlives its bucket, and follows the recreated one", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     for (const value of ["1", "2", "3"]) await bucket.put("a", bytes(value));
     await bucket.put("b", bytes("1"));

@@ -19,7 +19,7 @@ export interface BusWorld {
   close(): Promise<void>;
 }
 
-/** Registers one test with a world of its own. */
+/** Registers one test with a fresh world. */
 export type RegisterTest = (name: string, body: (world: BusWorld) => Promise<void>) => void;
 
 /** A small file bucket, so that a test can fill it. */

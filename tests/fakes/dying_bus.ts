@@ -104,7 +104,7 @@ export class DyingBus implements Bus, BusAdmin {
     return this.#bus.clockSkewMs();
   }
 
-  /** Closes the connection; what still waits is told so. */
+  /** Closes the connection and fails pending calls. */
   async close(): Promise<void> {
     this.#isDead = true;
     this.#closed.reject(busError("E_BUS_CLOSED", "Cannot go on: the program was killed"));

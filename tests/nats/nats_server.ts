@@ -28,7 +28,7 @@ export interface NatsServer {
   /** `nats://127.0.0.1:<port>` */
   readonly url: string;
   readonly directory: string;
-  /** Process id of the present life. */
+  /** Process id of the current process. */
   readonly pid: number;
   /** Ends it as a power cut does. */
   kill9(): Promise<void>;
@@ -36,7 +36,7 @@ export interface NatsServer {
   restart(changes?: Pick<NatsServerOptions, "config">): Promise<void>;
   /** Applies other configuration lines to the running server. */
   reload(config: string): Promise<void>;
-  /** Freezes the process (SIGSTOP); returns when all of it stands still. */
+  /** Freezes the process (SIGSTOP); returns when all its threads have stopped. */
   pause(): Promise<void>;
   /** Ends {@link pause}. */
   resume(): void;
@@ -119,7 +119,7 @@ class ServerProcess implements NatsServer {
     return true;
   }
 
-  /** The port that this life listens on, or null while it does not answer. */
+  /** The port that this process listens on, or null while it does not answer. */
   async #readyPort(pid: number): Promise<number | null> {
     try {
       const ports = JSON.parse(await Deno.readTextFile(`${this.directory}/ports/nats-server_${pid}.ports`));
@@ -197,7 +197,7 @@ class ServerProcess implements NatsServer {
   async pause(): Promise<void> {
     const { pid } = this;
     Deno.kill(pid, "SIGSTOP");
-    await waitUntil("the server to stand still", async () => {
+    await waitUntil("the server to freeze", async () => {
       for await (const { name } of Deno.readDir(`/proc/${pid}/task`)) {
         const status = await Deno.readTextFile(`/proc/${pid}/task/${name}/status`);
         if (!/^State:\s+T/m.test(status)) return false;

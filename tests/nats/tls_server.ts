@@ -22,7 +22,7 @@ export interface TlsNatsServer extends AsyncDisposable {
   readonly caFile: string;
   /** Configuration lines of its TLS, for another server with the same certificate. */
   readonly config: string;
-  /** Where the certificates stand. */
+  /** Holds the certificates. */
   readonly directory: string;
   /** Gives it another certificate, which it shows once it is restarted. */
   show(certificate: ServerCertificate): Promise<void>;

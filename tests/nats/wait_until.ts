@@ -12,7 +12,7 @@ const POLL_INTERVAL_MS = 10;
  * @param what What is waited for, for the message
  * @param condition Asked again and again; what it throws ends the wait
  * @param timeoutMs How long, at most
- * @param intervalMs How long between two looks: more where a look is dear. Default 10
+ * @param intervalMs The polling interval; raise it for an expensive check. Default 10
  * @throws {Error} when the time is over
  */
 export async function waitUntil<T>(

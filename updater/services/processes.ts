@@ -1,35 +1,27 @@
 /**
- * What `/proc` says of processes. Reading `/proc` needs a program that holds every permission of the runtime.
+ * Finds processes in `/proc` and signals them. Deno opens `/proc` only to programs with all permissions.
  *
  * @module
  */
 
-/** One process. */
 export interface ProcessInfo {
   readonly pid: number;
   readonly groupId: number;
-  /** Start in clock ticks since boot: with the boot id it tells a process from a later one with the same pid. */
+  /** Start time in clock ticks since boot. */
   readonly startTicks: number;
-  /** Whether it has ended and only waits for its parent to look. */
+  /** Whether it has exited and is waiting to be reaped. */
   readonly ended: boolean;
 }
 
+/** Identifies a process within one boot, even if its pid is reused. */
+export type ProcessIdentity = Pick<ProcessInfo, "pid" | "startTicks">;
+
 const PID_REGEXP = /^[1-9][0-9]{0,9}$/;
 
-/** Fields after the command's name, which stands in brackets and may hold anything, brackets included. */
-function fieldsOf(stat: string): string[] {
-  return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-}
-
-/**
- * Decodes `/proc/PID/stat` (proc(5)).
- *
- * @param pid The process
- * @param stat The file's text
- * @returns null for a text that is none
- */
+/** Decodes `/proc/PID/stat` (proc(5)); null if it is malformed. */
 export function decodeStat(pid: number, stat: string): ProcessInfo | null {
-  const fields = fieldsOf(stat);
+  // The command name is in parentheses and may contain anything, including parentheses.
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   const [state] = fields;
   const groupId = Number(fields[2]);
   const startTicks = Number(fields[19]);
@@ -37,11 +29,6 @@ export function decodeStat(pid: number, stat: string): ProcessInfo | null {
   return { pid, groupId, startTicks, ended: state === "Z" || state === "X" };
 }
 
-/**
- * A process, or null when there is none.
- *
- * @param pid Its id
- */
 export function processInfo(pid: number): ProcessInfo | null {
   try {
     return decodeStat(pid, Deno.readTextFileSync(`/proc/${pid}/stat`));
@@ -50,16 +37,16 @@ export function processInfo(pid: number): ProcessInfo | null {
   }
 }
 
-/** The ids of all processes. */
+export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
+  const info = processInfo(pid);
+  return info !== null && !info.ended && info.startTicks === startTicks;
+}
+
 function processIds(): number[] {
   return [...Deno.readDirSync("/proc")].filter(({ name }) => PID_REGEXP.test(name)).map(({ name }) => Number(name));
 }
 
-/**
- * The living processes of a group.
- *
- * @param groupId The group
- */
+/** The live processes in a process group. */
 export function groupMembers(groupId: number): ProcessInfo[] {
   return processIds().map(processInfo).filter((info): info is ProcessInfo =>
     info !== null && info.groupId === groupId && !info.ended
@@ -67,11 +54,8 @@ export function groupMembers(groupId: number): ProcessInfo[] {
 }
 
 /**
- * The living processes that were started with a variable in their environment, children that inherited it included:
- * the nearest thing to a control group that needs no rights.
- *
- * @param name The variable
- * @param value Its value
+ * The live processes that have a variable in their environment, including children that inherited it: the closest thing
+ * to a control group that needs no privileges.
  */
 export function markedProcesses(name: string, value: string): ProcessInfo[] {
   const wanted = `\0${name}=${value}\0`;
@@ -80,13 +64,13 @@ export function markedProcesses(name: string, value: string): ProcessInfo[] {
       const environment = `\0${Deno.readTextFileSync(`/proc/${pid}/environ`)}`;
       return environment.includes(wanted) ? processInfo(pid) : null;
     } catch {
-      // It has ended, or belongs to somebody else.
+      // It has exited, or belongs to another user.
       return null;
     }
   }).filter((info): info is ProcessInfo => info !== null && !info.ended);
 }
 
-/** The id of this boot of the kernel, or undefined where it cannot be read. */
+/** The kernel's boot id, or undefined if it cannot be read. */
 export function currentBootId(): string | undefined {
   try {
     return Deno.readTextFileSync("/proc/sys/kernel/random/boot_id").trim();
@@ -95,15 +79,9 @@ export function currentBootId(): string | undefined {
   }
 }
 
-/**
- * Sends a signal to a process or, with a negative id, to a group.
- *
- * @param id Process id, or the negative of a group's
- * @param signal The signal
- * @returns whether there was anybody to receive it
- */
+/** Signals a process or, with a negative id, a group. @returns whether the signal was sent */
 export function sendSignal(id: number, signal: Deno.Signal): boolean {
-  // Group 0 and 1, and process -1, mean everybody: no record, however wrong, may get there.
+  // 0 is our own group, -1 is every process and 1 is init: even a corrupt record must never signal them.
   if (!Number.isSafeInteger(id) || Math.abs(id) <= 1) return false;
   try {
     Deno.kill(id, signal);
@@ -113,13 +91,6 @@ export function sendSignal(id: number, signal: Deno.Signal): boolean {
   }
 }
 
-/**
- * Sends a signal to a process group.
- *
- * @param groupId The group, which is the id of the process that leads it
- * @param signal The signal
- * @returns whether there was anybody to receive it
- */
 export function signalGroup(groupId: number, signal: Deno.Signal): boolean {
   return sendSignal(-groupId, signal);
 }

@@ -9,7 +9,7 @@ Deno.test("decodeStat() reads past any command name", () => {
   }
 });
 
-Deno.test("decodeStat() tells what has ended", () => {
+Deno.test("decodeStat() recognizes zombies", () => {
   assertEquals(decodeStat(77, `77 (sh) Z ${TAIL}`)?.ended, true);
   assertEquals(decodeStat(77, `77 (sh) X ${TAIL}`)?.ended, true);
   assertEquals(decodeStat(77, `77 (sh) D ${TAIL}`)?.ended, false);
@@ -28,14 +28,14 @@ Deno.test("the process table knows this process, and no process without an id", 
   assertEquals(currentBootId()?.length, 36);
 });
 
-Deno.test("no id means everybody", () => {
+Deno.test("ids that address every process are refused", () => {
   for (const id of [0, 1, -1, NaN, 1.5, Infinity]) {
     assertEquals(sendSignal(id, "SIGCONT"), false);
     assertEquals(signalGroup(id, "SIGCONT"), false);
   }
 });
 
-Deno.test("a signal tells whether there was anybody", () => {
+Deno.test("sendSignal() reports whether there was a recipient", () => {
   assertEquals(sendSignal(Deno.pid, "SIGCONT"), true);
   // Above the largest pid that Linux gives.
   assertEquals(sendSignal(2 ** 22 + 1, "SIGCONT"), false);

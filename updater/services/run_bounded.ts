@@ -1,9 +1,10 @@
 /**
- * Runs a command to its end, bounded in time and output. Its whole process group is killed at a bound, and what is left
- * of it after its end.
+ * Runs a command with limits on time and output, and turns its output into lines fit for a status. The whole process
+ * group is killed when a limit is reached, and so is anything left of it after the command exits.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
 import {
   KILL_GRACE_MS,
@@ -11,25 +12,27 @@ import {
   POST_MORTEM_LINE_MAX_CHARS,
   POST_MORTEM_LINES_MAX,
 } from "../../contracts/limits.ts";
+import { onAbort, pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AgentCommand } from "./agent_command.ts";
 import { markedProcesses, sendSignal, signalGroup } from "./processes.ts";
 
-/** Bounds of a run. */
 export interface RunBounds {
   readonly timeoutMs: number;
   /** Bytes of standard output and standard error together. */
   readonly maxOutputBytes: number;
   readonly clock: Clock;
-  /** Ends the run. */
   readonly signal: AbortSignal;
-  /** A variable of the command's environment that no other process has: what bears it is killed at the end. */
+  /** An environment variable unique to this run. Every process that has it is killed at the end. */
   readonly mark?: { readonly name: string; readonly value: string };
 }
 
+/** What cut a run short. The first one reached counts. */
+type Limit = "timeout" | "output" | "canceled";
+
 /** How a run ended, with what it printed until then. */
 export interface RunOutcome {
-  readonly end: "exit" | "signal" | "timeout" | "output" | "canceled";
+  readonly end: "exit" | "signal" | Limit;
   readonly exitCode?: number;
   readonly signal?: string;
   readonly stdout: Uint8Array;
@@ -37,7 +40,7 @@ export interface RunOutcome {
   readonly durationMs: number;
 }
 
-/** Collects the output of both streams, and asks for an end once it is too much. */
+/** Collects both output streams, and calls `onExcess` when together they exceed the limit. */
 class Output {
   readonly #chunks: { readonly stdout: Uint8Array[]; readonly stderr: Uint8Array[] } = { stdout: [], stderr: [] };
   #sizeBytes = 0;
@@ -46,8 +49,7 @@ class Output {
 
   async collect(name: "stdout" | "stderr", stream: ReadableStream<Uint8Array>, signal: AbortSignal): Promise<void> {
     const reader = stream.getReader();
-    const cancel = () => void reader.cancel().catch(() => {});
-    signal.addEventListener("abort", cancel, { once: true });
+    using _ = onAbort(signal, () => void reader.cancel().catch(() => {}));
     try {
       for (;;) {
         const { value } = await reader.read();
@@ -58,41 +60,12 @@ class Output {
         if (this.#sizeBytes > this.maxBytes) this.onExcess();
       }
     } catch {
-      // A pipe that breaks has ended.
-    } finally {
-      signal.removeEventListener("abort", cancel);
+      // A broken pipe is the end of the output.
     }
   }
 
   async bytes(name: "stdout" | "stderr"): Promise<Uint8Array> {
     return new Uint8Array(await new Blob(this.#chunks[name] as Uint8Array<ArrayBuffer>[]).arrayBuffer());
-  }
-}
-
-/** What ends a run from outside. The first one counts. */
-class Limits {
-  #reached: "timeout" | "output" | "canceled" | undefined;
-  readonly #waiting = Promise.withResolvers<void>();
-
-  get reached(): "timeout" | "output" | "canceled" | undefined {
-    return this.#reached;
-  }
-
-  reach(limit: "timeout" | "output" | "canceled"): void {
-    this.#reached ??= limit;
-    this.#waiting.resolve();
-  }
-
-  /** Waits for the process's end or for a limit. */
-  async watch(status: Promise<unknown>, { timeoutMs, clock, signal }: RunBounds): Promise<void> {
-    const timing = new AbortController();
-    const onAbort = () => this.reach("canceled");
-    if (signal.aborted) onAbort();
-    signal.addEventListener("abort", onAbort, { once: true });
-    clock.sleep(timeoutMs, timing.signal).then(() => this.reach("timeout"), () => {});
-    await Promise.race([status, this.#waiting.promise]);
-    timing.abort();
-    signal.removeEventListener("abort", onAbort);
   }
 }
 
@@ -104,53 +77,54 @@ function spawn({ program, args, environment, uid, gid }: AgentCommand) {
     stdin: "null",
     stdout: "piped",
     stderr: "piped",
-    // A group of its own, so that what it starts can be killed with it.
+    // A new process group, so that its children can be killed with it.
     detached: true,
-    ...(uid === undefined ? {} : { uid }),
-    ...(gid === undefined ? {} : { gid }),
+    ...defined({ uid, gid }),
   }).spawn();
 }
 
-/** Kills what is left of a run: its group, and what left the group but still bears the mark, if there is one. */
-function killRest(groupId: number, mark: RunBounds["mark"]): void {
+/** Kills the process group, and any marked process that has left it. */
+function killRemaining(groupId: number, mark: RunBounds["mark"]): void {
   signalGroup(groupId, "SIGKILL");
   if (mark === undefined) return;
   const { name, value } = mark;
   for (const { pid } of markedProcesses(name, value)) sendSignal(pid, "SIGKILL");
 }
 
-/**
- * Runs a command.
- *
- * @param command The command
- * @param bounds Time, output, signal
- * @throws what the runtime throws when the command cannot be started
- */
+/** @throws the runtime's error if the command cannot be started */
 export async function runBounded(command: AgentCommand, bounds: RunBounds): Promise<RunOutcome> {
-  const { clock, maxOutputBytes, mark } = bounds;
+  const { clock, timeoutMs, maxOutputBytes, signal, mark } = bounds;
   const startMs = clock.monotonicMs();
   const child = spawn(command);
   let status: Deno.CommandStatus | undefined;
   const ended = child.status.then((known) => status = known);
-  const limits = new Limits();
-  const output = new Output(maxOutputBytes, () => limits.reach("output"));
+  let limit: Limit | undefined;
+  const limited = Promise.withResolvers<void>();
+  const reach = (reached: Limit) => {
+    limit ??= reached;
+    limited.resolve();
+  };
+  const output = new Output(maxOutputBytes, () => reach("output"));
   const reading = new AbortController();
   const outputs = Promise.all([
     output.collect("stdout", child.stdout, reading.signal),
     output.collect("stderr", child.stderr, reading.signal),
   ]);
-  const grace = new AbortController();
-  const pause = (ms: number) => clock.sleep(ms, grace.signal).catch(() => {});
-  await limits.watch(ended, bounds);
+  const timer = new AbortController();
+  {
+    using _ = onAbort(signal, () => reach("canceled"));
+    clock.sleep(timeoutMs, timer.signal).then(() => reach("timeout"), () => {});
+    await Promise.race([ended, limited.promise]);
+    timer.abort();
+  }
   const durationMs = Math.round(clock.monotonicMs() - startMs);
-  killRest(child.pid, mark);
-  await Promise.race([ended, pause(KILL_GRACE_MS)]);
-  await Promise.race([outputs, pause(OUTPUT_GRACE_MS)]);
-  grace.abort();
+  killRemaining(child.pid, mark);
+  await Promise.race([ended, pause(clock, KILL_GRACE_MS, reading.signal)]);
+  await Promise.race([outputs, pause(clock, OUTPUT_GRACE_MS, reading.signal)]);
   reading.abort();
   await outputs;
   return {
-    ...endOf(limits.reached, status),
+    ...endOf(limit, status),
     stdout: await output.bytes("stdout"),
     stderr: await output.bytes("stderr"),
     durationMs,
@@ -158,7 +132,7 @@ export async function runBounded(command: AgentCommand, bounds: RunBounds): Prom
 }
 
 function endOf(
-  reached: Limits["reached"],
+  reached: Limit | undefined,
   status: Deno.CommandStatus | undefined,
 ): Pick<RunOutcome, "end" | "exitCode" | "signal"> {
   if (reached !== undefined) return { end: reached };
@@ -170,23 +144,14 @@ function endOf(
 // deno-lint-ignore no-control-regex -- the escape character is what it looks for
 const ESCAPE_SEQUENCES = /\u001b(?:\[[0-?]*[ -/]*[@-~]|\][^\u0007\u001b]*(?:\u0007|\u001b\\)|[@-Z\\-_])/g;
 
-/**
- * The lines of an output, oldest first, each cut to its bound. Empty lines are left out.
- *
- * @param output The output, or its end
- * @param linesMax Most lines; the last ones are kept. Default all
- */
+/** The last `linesMax` non-empty lines, oldest first, each truncated and stripped of control characters. */
 export function outputLines(output: Uint8Array, linesMax = Number.MAX_SAFE_INTEGER): string[] {
   const text = new TextDecoder().decode(output).replaceAll(ESCAPE_SEQUENCES, "");
   return text.split(/[\r\n]+/).map((line) => line.replaceAll(/\p{Cc}/gu, " ").trimEnd()).filter((line) => line !== "")
     .slice(-linesMax).map((line) => bounded(line, POST_MORTEM_LINE_MAX_CHARS));
 }
 
-/**
- * The last lines of an output, as they are kept of what failed.
- *
- * @param output The end of the output
- */
+/** The lines that are kept for a post-mortem. */
 export function lastLines(output: Uint8Array): string[] {
   return outputLines(output, POST_MORTEM_LINES_MAX);
 }

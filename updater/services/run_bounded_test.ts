@@ -30,6 +30,6 @@ Deno.test("lastLines() leaves out colours, empty lines and control characters", 
   ]);
 });
 
-Deno.test("lastLines() takes bytes that are no text", () => {
+Deno.test("lastLines() accepts binary output", () => {
   assertEquals(lastLines(new Uint8Array([0xff, 0x41, 0x0a])), ["\ufffdA"]);
 });

@@ -39,13 +39,13 @@ function tamperingWith(server: NatsServer, address: string): PeerBehaviour {
     ended.addEventListener("abort", stop, { once: true });
     const buffer = new Uint8Array(65_536);
     const greeting = new TextDecoder().decode(buffer.subarray(0, await upstream.read(buffer) ?? 0));
-    const told = greeting.replace("{", `{"connect_urls":["${address}"],`);
-    await conn.write(new TextEncoder().encode(`${told}MSG upgrades 1 4\r\nevil\r\n`));
+    const forged = greeting.replace("{", `{"connect_urls":["${address}"],`);
+    await conn.write(new TextEncoder().encode(`${forged}MSG upgrades 1 4\r\nevil\r\n`));
     await Promise.all([conn.readable.pipeTo(upstream.writable), upstream.readable.pipeTo(conn.writable)]);
   };
 }
 
-Deno.test("a host that was named before TLS gets no connection where TLS is demanded", async () => {
+Deno.test("a host that was named before TLS gets no connection where TLS is required", async () => {
   await using tls = await startTlsNatsServer();
   const stranger = startStranger();
   const tampering = startFakePeer(tamperingWith(tls.server, stranger.address));
@@ -57,7 +57,7 @@ Deno.test("a host that was named before TLS gets no connection where TLS is dema
   await stranger.stop();
 });
 
-Deno.test("a message that was slipped in before TLS is none of the server's", async () => {
+Deno.test("a message that was slipped in before TLS is discarded", async () => {
   await using tls = await startTlsNatsServer();
   const tampering = startFakePeer(tamperingWith(tls.server, "192.0.2.1:4222"));
   const port = Number(new URL(tampering.url).port);
@@ -73,7 +73,7 @@ Deno.test("a message that was slipped in before TLS is none of the server's", as
   await tampering.stop();
 });
 
-Deno.test("a host that a server names is a way back where the configuration has no TLS", async () => {
+Deno.test("a host that a server names is used to reconnect where the configuration has no TLS", async () => {
   const stranger = startStranger();
   const server = startFakePeer(greetingWith({ connect_urls: [stranger.address] }));
   const bus = await connectBus(testBusOptions(server));
@@ -88,7 +88,7 @@ async function clusterUrl({ directory, pid }: NatsServer): Promise<string> {
   return JSON.parse(await Deno.readTextFile(`${directory}/ports/nats-server_${pid}.ports`)).cluster[0];
 }
 
-Deno.test("a server that joins the cluster is a way back, since it is named over TLS", async () => {
+Deno.test("a server that joins the cluster is used to reconnect, since it is named over TLS", async () => {
   const cluster = (routes: string[]) => `cluster: ${JSON.stringify({ name: "c", listen: "127.0.0.1:-1", routes })}`;
   await using first = await startTlsNatsServer({ config: cluster([]) });
   const bus = await connectBus(testBusOptions(first, { tls: { caFile: first.caFile } }));

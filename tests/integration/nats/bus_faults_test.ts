@@ -14,7 +14,7 @@ interface World {
   readonly bucket: KvBucket;
 }
 
-/** Makes the buckets over a connection of its own: that takes longer than the bounds of some tests. */
+/** Creates the buckets over a separate connection: that takes longer than the bounds of some tests. */
 async function makeBuckets(server: NatsServer): Promise<void> {
   const bus = await openTestBus(server);
   try {
@@ -149,7 +149,7 @@ faultTest("the server is killed among writes: each is done, not done, or unknown
 });
 
 faultTest(
-  "a write to a frozen server has an unknown outcome; reading again tells it",
+  "a write to a frozen server has an unknown outcome; reading again settles it",
   { requestTimeoutMs: 300 },
   async ({ server, bucket }) => {
     await server.pause();
@@ -157,7 +157,7 @@ faultTest(
     assertEquals([error.code, error.retry], ["E_BUS_UNKNOWN_OUTCOME", "transient"]);
     assertEquals((await errorOf(() => bucket.get("a"))).code, "E_BUS_TIMEOUT");
     server.resume();
-    // The request stands in the server's buffer, so that here it happens after all.
+    // The request is waiting in the server's buffer, so it is applied after all.
     await waitUntil("the late write", async () => text(await bucket.get("a").catch(() => null)) === "1");
     assertEquals(await bucket.create("a", bytes("2")), { ok: false });
   },

@@ -1,5 +1,5 @@
 /**
- * What a login is like to whoever listens, seen from a network of its own: only there is an address that is not the
+ * Tests the warning about unencrypted logins in a network namespace, which provides an address that is not the
  * machine's loopback, and nobody else.
  *
  * @module
@@ -29,7 +29,7 @@ function canUnshare(): boolean {
 }
 
 /** Whether others can read a login, at first and after a reconnection, and the warnings. */
-async function look(auth: BusAuth, hostname: string): Promise<unknown[]> {
+async function tryLogin(auth: BusAuth, hostname: string): Promise<unknown[]> {
   const peer = startFakePeer(greetingWith({}), hostname);
   const bus = await openTestBus(peer, { auth });
   const warnings: string[] = [];
@@ -56,7 +56,7 @@ const LOGINS: readonly BusAuth[] = [
 
 if (import.meta.main) {
   const found = [];
-  for (const hostname of [ADDRESS, "127.0.0.1"]) for (const auth of LOGINS) found.push(await look(auth, hostname));
+  for (const hostname of [ADDRESS, "127.0.0.1"]) for (const auth of LOGINS) found.push(await tryLogin(auth, hostname));
   Deno.stdout.writeSync(new TextEncoder().encode(JSON.stringify(found)));
 }
 

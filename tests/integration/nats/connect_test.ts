@@ -144,7 +144,7 @@ Deno.test("connectBus() ends with its signal, at every step, and leaves nothing 
   });
 });
 
-Deno.test("connectBus() refuses options that no server makes right, and keeps a password in a URL to itself", async () => {
+Deno.test("connectBus() refuses invalid options without revealing a password in a URL", async () => {
   const url = "nats://127.0.0.1:1";
   for (
     const servers of [
@@ -178,7 +178,7 @@ Deno.test("300 refused logins are 300 errors, and none of them ends the process"
   await server.stop();
 });
 
-Deno.test("connectBusWithin() tries until the server is there, and tells of each failed attempt", async () => {
+Deno.test("connectBusWithin() tries until the server is there, and reports each failed attempt", async () => {
   const first = await startNatsServer({ jetStream: false });
   const { port } = first;
   await first.stop();

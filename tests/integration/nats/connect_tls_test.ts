@@ -62,7 +62,7 @@ Deno.test("TLS: an IP address is checked against the addresses of the certificat
 Deno.test("TLS: a certificate that has expired, or that another authority made, is refused", async () => {
   await inWorld({ expired: true }, async ({ options }) => {
     assertEquals(await outcome(options("localhost")), REFUSED);
-    // Without the time of the look, so that a problem that lasts is logged once.
+    // Without the verification time, so that a problem that lasts is logged once.
     const { message } = await assertRejects(() => connectBus(options("localhost")), BusConnectError);
     assertMatch(message, /certificate expired$/);
   });

@@ -226,7 +226,7 @@ fleetTest("no header of a write erases more than the device's own key", async ({
   assertEquals((await allEntries(operator)).filter((line) => !line.includes("/b@")), before);
 });
 
-fleetTest("a consumer that a device knows the name of stays whose it is", async ({ operator, a, b }) => {
+fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ operator, a, b }) => {
   const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
   assertEquals((await watch.take(3)).at(-1), "current");
   const consumers = await operator.consumerNames(BUCKETS.desiredState);

@@ -129,7 +129,7 @@ Deno.test("what strangers and oversized datagrams say is ignored", () =>
     }
   }));
 
-Deno.test("the agent has an environment of its own and its configuration", async () => {
+Deno.test("the agent has a clean environment and its configuration", async () => {
   Deno.env.set("FLEET_TEST_SECRET", "s3cret");
   try {
     await withService({}, async (service, root) => {
@@ -149,7 +149,7 @@ Deno.test("the agent has an environment of its own and its configuration", async
 });
 
 Deno.test({
-  name: "as root, the agent runs as its user without groups and without a way to new privileges, and can notify",
+  name: "as root, the agent runs as its user without groups and without new privileges, and can notify",
   ignore: Deno.uid() !== 0,
   fn: async () => {
     await using root = await createProcessRoot();

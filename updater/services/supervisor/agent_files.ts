@@ -1,9 +1,8 @@
 /**
- * What the process adapter remembers of the agent's process, so that an updater that was killed does not cost the agent
- * a restart: the next one adopts a process that is ready, and stops any other.
+ * The two files that let the agent outlive the updater: its process record and its output.
  *
- * The record counts only within the boot in which it was written, so it need not survive a power cut: what a failed
- * sync loses is void after the cut anyway. Without a usable record the process is found by its environment, and stopped.
+ * The record lets the next updater adopt a ready agent instead of restarting it. It is valid for one boot only, so it
+ * need not survive a power cut. Without a usable record, the agent is found by its environment and stopped.
  *
  * @module
  */
@@ -25,19 +24,17 @@ const RECORD_MODE = 0o600;
 
 const processRecord = object({
   schema: integer(1, 1),
-  /** The boot that pid and start belong to. */
   bootId: shortText,
   pid: integer(2),
-  /** Start of the process in clock ticks since boot: a later process with the same pid has another. */
+  /** Start time in clock ticks since boot, which detects a reused pid. */
   startTicks: integer(0),
   invocationId: shortText,
   /** Whether it had sent READY. */
   ready: flag,
 });
-/** What is remembered of the agent's process. */
 export type ProcessRecord = Decoded<typeof processRecord>;
 
-/** Where the record is kept. All calls are made in order; none throws. */
+/** Writes happen in the order of the calls. No method throws. */
 export class ProcessRecordFile {
   readonly #fs: FileSystem;
   readonly #path: string;
@@ -50,7 +47,7 @@ export class ProcessRecordFile {
     this.#log = log;
   }
 
-  /** The record, or null when there is none that can be used. */
+  /** Null if the record is missing or unusable. */
   async load(): Promise<ProcessRecord | null> {
     try {
       const bytes = await this.#fs.readFile(this.#path, PROCESS_RECORD_MAX_BYTES);
@@ -61,27 +58,26 @@ export class ProcessRecordFile {
     }
   }
 
-  /** Writes a record. A disk that is full must not keep the agent from running. */
+  /** Only logs a failure: a full disk must not keep the agent from running. */
   save(record: ProcessRecord): void {
     const bytes = new TextEncoder().encode(`${JSON.stringify(record)}\n`);
     this.#then("written", () => replaceFile(this.#fs, this.#path, bytes, { mode: RECORD_MODE }));
   }
 
-  /** Removes the record. */
   clear(): void {
     this.#then("removed", async () => {
       await this.#fs.remove(this.#path);
     });
   }
 
-  /** Resolves when everything asked for so far is done. */
+  /** Resolves when all pending writes are done. */
   settled(): Promise<void> {
     return this.#last;
   }
 
   #then(what: string, work: () => Promise<void>): void {
     this.#last = this.#last.then(work).catch((error) => {
-      // The text names a new temporary file each time, which would make each failure another state.
+      // Log the code: the message names a new temporary file each time, which would defeat deduplication.
       const code = isFleetError(error) ? error.code : errorText(error);
       this.#log.state("process record", `process record not ${what}`, { code }, "warn");
     });
@@ -90,7 +86,10 @@ export class ProcessRecordFile {
 
 const OUTPUT_MODE = 0o600;
 
-/** The agent's output. No method throws: output is never a reason not to run the agent. */
+/**
+ * A file rather than a pipe, which would break when the updater dies and take the agent with it. No method throws: a
+ * problem with the output must not keep the agent from running.
+ */
 export class AgentOutput {
   readonly #path: string;
 
@@ -99,9 +98,9 @@ export class AgentOutput {
   }
 
   /**
-   * Begins an empty file for a new process and keeps the one before as `.previous`.
+   * Starts an empty file for a new process and keeps the old one as `.previous`.
    *
-   * @param use Called with a descriptor that appends, which is closed afterwards; null when there can be none
+   * @param use Gets an append-only descriptor, which is closed afterwards, or null if the file cannot be created
    */
   begin<T>(use: (descriptor: number | null) => T): T {
     const descriptor = this.#open();
@@ -116,17 +115,16 @@ export class AgentOutput {
     try {
       renameSync(this.#path, `${this.#path}.previous`);
     } catch {
-      // There is none before the first start; what cannot be renamed is in the way below.
+      // There is no file before the first start. Any other problem makes the open below fail.
     }
     try {
-      // Exclusive, so that nothing that was put here, such as a link, is written through.
+      // Exclusive, so that we never write through a planted symlink.
       return openSync(this.#path, "ax", OUTPUT_MODE);
     } catch {
       return null;
     }
   }
 
-  /** The end of the output. */
   tail(maxBytes: number = OUTPUT_TAIL_BYTES): Uint8Array {
     let descriptor: number | undefined;
     try {
@@ -146,11 +144,11 @@ export class AgentOutput {
     try {
       if (statSync(this.#path).size <= AGENT_OUTPUT_MAX_BYTES) return;
       const kept = this.tail(AGENT_OUTPUT_KEPT_BYTES);
-      // The process appends, so it goes on after whatever is there.
+      // The agent's descriptor appends, so it continues at the new end.
       truncateSync(this.#path, 0);
       writeFileSync(this.#path, kept, { flag: "a" });
     } catch {
-      // Removed by hand: the next start makes a new one.
+      // Someone removed the file; the next start creates a new one.
     }
   }
 }

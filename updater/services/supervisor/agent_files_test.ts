@@ -35,7 +35,7 @@ Deno.test("a record is read as it was written, until it is removed", async () =>
   assertEquals(await file.load(), null);
 });
 
-Deno.test("anything else than a record is none", async () => {
+Deno.test("an invalid record loads as null", async () => {
   for (const text of ["", "{}", "null", JSON.stringify(RECORD).slice(1)]) assertEquals(await loadText(text), null);
   const changes = [{ schema: 2 }, { pid: 1 }, { pid: -5 }, { pid: "42" }, { startTicks: -1 }, { ready: 1 }];
   for (const change of changes) assertEquals(await loadText(JSON.stringify({ ...RECORD, ...change })), null);

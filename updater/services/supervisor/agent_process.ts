@@ -1,32 +1,29 @@
 /**
- * One process of the agent: a child, or one that an earlier updater started.
+ * An agent process, spawned by this updater or adopted from an earlier one, and the notifications it has sent.
  *
  * @module
  */
 import { spawn } from "node:child_process";
+import { defined } from "../../../contracts/defined.ts";
 import { ADOPTED_POLL_MS } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Notification } from "../../../lib/systemd/notification.ts";
 import type { AgentCommand } from "../agent_command.ts";
-import { processInfo } from "../processes.ts";
+import { isAlive, type ProcessIdentity, processInfo } from "../processes.ts";
 
-/** How a process ended. Neither is known of an adopted one. */
+/** Both are unknown for an adopted process. */
 export interface ProcessExit {
   readonly exitCode?: number;
   readonly signal?: string;
 }
 
-/** One process of the agent, which leads its own process group. */
-export interface AgentProcess {
-  readonly pid: number;
-  readonly startTicks: number;
-  /** Resolves at its end. */
+/** Always the leader of its process group. */
+export interface AgentProcess extends ProcessIdentity {
   readonly exited: Promise<ProcessExit>;
-  /** Stops watching it; it lives on. */
+  /** Stops watching the process and leaves it running. */
   release(): void;
 }
 
-/** A process that could not be started. */
 export class SpawnError extends Error {
   override readonly name = "SpawnError";
 
@@ -45,12 +42,10 @@ function spawnError(program: string, error: unknown): SpawnError {
 }
 
 /**
- * Starts a process in a session and process group of its own, so that it survives this one and can be killed with all
- * that it starts.
+ * Starts a process in a new session and process group, so it survives the updater and can be killed with its children.
  *
- * @param command What is run
- * @param output Descriptor for both outputs; null drops them
- * @throws {SpawnError} when it cannot be started
+ * @param output Descriptor for stdout and stderr; null discards them
+ * @throws {SpawnError} if it cannot be started
  */
 export function spawnAgent(command: AgentCommand, output: number | null): Promise<AgentProcess> {
   const { program, args, environment, uid, gid } = command;
@@ -63,8 +58,7 @@ export function spawnAgent(command: AgentCommand, output: number | null): Promis
         detached: true,
         env: { ...environment },
         cwd: "/",
-        ...(uid === undefined ? {} : { uid }),
-        ...(gid === undefined ? {} : { gid }),
+        ...defined({ uid, gid }),
       });
     } catch (error) {
       return reject(spawnError(program, error));
@@ -84,38 +78,26 @@ function release(child: { unref(): void }): void {
   try {
     child.unref();
   } catch (error) {
-    // It has ended and its exit event is still to come: in between the runtime refuses to let go of it.
+    // Deno refuses `unref()` between the exit of a process and its exit event.
     if (!(error instanceof Deno.errors.BadResource)) throw error;
   }
 }
 
-/** Whether the very process still lives. */
-function lives({ pid, startTicks }: Pick<AgentProcess, "pid" | "startTicks">): boolean {
-  const info = processInfo(pid);
-  return info !== null && !info.ended && info.startTicks === startTicks;
-}
-
-/**
- * Takes over a process that this updater did not start.
- *
- * @param identity Its pid and start
- * @param clock For the looks whether it lives
- * @returns null when it lives no more
- */
-export function adoptAgent(identity: Pick<AgentProcess, "pid" | "startTicks">, clock: Clock): AgentProcess | null {
-  if (!lives(identity)) return null;
+/** Watches, by polling, a process that this updater did not start. Returns null if it has exited. */
+export function adoptAgent(identity: ProcessIdentity, clock: Clock): AgentProcess | null {
+  if (!isAlive(identity)) return null;
   const { pid, startTicks } = identity;
   const watching = new AbortController();
   const exited = (async () => {
-    while (lives(identity)) await clock.sleep(ADOPTED_POLL_MS, watching.signal);
+    while (isAlive(identity)) await clock.sleep(ADOPTED_POLL_MS, watching.signal);
     return {};
   })();
-  // Released: nobody asks any more.
+  // Rejects after `release()`, when nobody is waiting.
   exited.catch(() => {});
   return { pid, startTicks, exited, release: () => watching.abort() };
 }
 
-/** One run of the agent's program. */
+/** One run of the agent and the state that it has reported. */
 export class AgentRun {
   readonly process: AgentProcess;
   readonly invocationId: string;
@@ -149,25 +131,19 @@ export class AgentRun {
     return this.#statusText;
   }
 
-  /** When it last said that it is alive: its start, its READY, or a watchdog message; monotonic, in ms. */
+  /** Monotonic time of its start, its READY or its last watchdog message, whichever is latest. */
   get aliveMs(): number {
     return this.#aliveMs;
   }
 
-  /**
-   * Takes a notification of the service.
-   *
-   * @param notification What was said
-   * @param nowMs Monotonic time, in ms
-   * @returns false when it speaks for another process and was not taken
-   */
+  /** Applies a notification. @returns false if it is not from this run's main process */
   take(notification: Notification, nowMs: number): boolean {
     const { mainPid, ready, status, watchdog } = notification;
-    // A process that is ending may still speak while its successor starts.
+    // An exiting process may still send notifications while its successor starts.
     if (mainPid !== undefined && mainPid !== this.process.pid) return false;
     if (status !== undefined) this.#statusText = status;
     if (watchdog === true) this.#aliveMs = nowMs;
-    // The runtime tells no sender: READY counts only from who names the main process.
+    // Deno does not expose the sender, so READY counts only together with the right MAINPID.
     if (ready !== true) return true;
     if (mainPid === undefined) return false;
     this.#isReady = true;

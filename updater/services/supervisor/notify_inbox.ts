@@ -1,10 +1,11 @@
 /**
- * The socket on which the agent says that it is READY, at its fixed path.
+ * The notify socket, on which the agent reports READY.
  *
  * @module
  */
 import { errorText, FleetError } from "../../../contracts/errors.ts";
 import { NOTIFY_RETRY_MAX_MS, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { pause } from "../../../lib/async.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import {
@@ -15,20 +16,19 @@ import {
 } from "../../../lib/systemd/notification.ts";
 import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify.ts";
 
-/** What an inbox is made of. */
-export interface NotifyInboxOptions {
+interface NotifyInboxOptions {
   readonly path: string;
-  /** Group of the agent's account, which may then write to the socket. Default: only the updater's own account may */
-  readonly gid?: number;
+  /** The agent's group, which gets write access. By default only the updater's account has it. */
+  readonly gid?: number | undefined;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onNotification: (notification: Notification) => void;
 }
 
-async function sendWord(path: string, word: string): Promise<void> {
+async function sendMarker(path: string, marker: string): Promise<void> {
   const socket = openDatagram();
   try {
-    const bytes = encodeNotification({ mainPid: Deno.pid, status: word });
+    const bytes = encodeNotification({ mainPid: Deno.pid, status: marker });
     await socket.send(bytes, { transport: "unixpacket", path: notifySocketPath(path) });
   } finally {
     socket.close();
@@ -43,7 +43,7 @@ export class NotifyInbox {
   readonly #reading: Promise<void>;
   #receiver: NotifyReceiver;
 
-  /** @throws {FleetError} `E_NOTIFY_*` when the socket cannot be made */
+  /** @throws {FleetError} `E_NOTIFY_*` if the socket cannot be created */
   constructor(options: NotifyInboxOptions) {
     this.#options = options;
     this.#receiver = this.#listen();
@@ -51,22 +51,22 @@ export class NotifyInbox {
   }
 
   /**
-   * Waits until everything that was sent before this call has been taken: datagrams come in order, so one of our own at
-   * the end of the queue tells. Without it the last words of a process that has ended could be missed.
+   * Waits until everything sent before this call has been handled, so that the last notifications of an exited process
+   * are not missed. Datagrams arrive in order, so we send a marker and wait for it.
    */
   async flush(): Promise<void> {
     const { path, clock } = this.#options;
-    const word = crypto.randomUUID();
-    const seen = new Promise<void>((resolve) => this.#barriers.set(word, resolve));
+    const marker = crypto.randomUUID();
+    const seen = new Promise<void>((resolve) => this.#barriers.set(marker, resolve));
     try {
       await withDeadline(NOTIFY_SEND_TIMEOUT_MS, "flush the notifications", async () => {
-        await sendWord(path, word);
+        await sendMarker(path, marker);
         await seen;
       }, { clock, signal: this.#closing.signal });
     } catch {
-      // What could be read has been read.
+      // Best effort.
     } finally {
-      this.#barriers.delete(word);
+      this.#barriers.delete(marker);
     }
   }
 
@@ -95,12 +95,12 @@ export class NotifyInbox {
       try {
         for await (const notification of this.#receiver) this.#take(notification);
       } catch (error) {
-        // Without the socket no agent could become READY: it is made again until it works.
+        // No agent can become READY without the socket, so keep recreating it.
         log.state("notify socket", "notify socket failed", { error: errorText(error) }, "error");
       }
       if (signal.aborted) return;
       this.#receiver.close();
-      await clock.sleep(NOTIFY_RETRY_MAX_MS, signal).catch(() => {});
+      await pause(clock, NOTIFY_RETRY_MAX_MS, signal);
       this.#listenAgain();
     }
   }

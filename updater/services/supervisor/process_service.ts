@@ -1,25 +1,18 @@
 /**
- * The process adapter of {@link ServiceManager}: the updater supervises the agent itself, without root and without
- * systemd, and behaves as systemd does with `Type=notify`, `Restart=always`, `KillMode=control-group` and no start
- * limit (`tests/conformance/service_manager.ts`).
+ * The service manager for devices without root or systemd. The updater supervises the agent itself, and behaves like
+ * systemd with `Type=notify`, `Restart=always`, `KillMode=control-group` and no start limit
+ * (`tests/conformance/service_manager.ts`).
  *
- * Guarantees:
- * - a start ends at READY, at the first end of the process before it, at the time limit, or without a verdict; after a
- *   failed one the program is started again and again, until a stop;
- * - a stop ends with no process of the agent left, also none that left the agent's process group;
- * - the agent outlives the updater; the next updater adopts it if it was READY, and stops it before any start if not.
+ * - A start ends at READY, at the first exit before it, at the timeout, or without a verdict. After a failed start the
+ *   agent keeps being restarted until it is stopped.
+ * - A stop leaves no agent process behind, not even one that left the process group.
+ * - The agent outlives the updater. The next updater adopts it if it was READY, and otherwise stops it before a start.
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
-import {
-  AGENT_OUTPUT_CHECK_MS,
-  SERVICE_RESTART_DELAY_MS,
-  SERVICE_START_TIMEOUT_MS,
-  SERVICE_STOP_TIMEOUT_MS,
-  UPDATER_START_BOUND_MS,
-  UPDATER_STOP_BOUND_MS,
-} from "../../../contracts/limits.ts";
+import { AGENT_OUTPUT_CHECK_MS, SERVICE_RESTART_DELAY_MS } from "../../../contracts/limits.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
@@ -28,22 +21,19 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
 import { currentBootId } from "../processes.ts";
+import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
 import { AgentOutput, ProcessRecordFile } from "./agent_files.ts";
 import { adoptAgent, AgentRun, spawnAgent } from "./agent_process.ts";
 import { NotifyInbox } from "./notify_inbox.ts";
 import { Supervision } from "./supervision.ts";
 import { terminate, type Termination } from "./terminate.ts";
 
-/** Bounds of the adapter, in ms; each can be lowered below its limit only. */
-export interface ProcessServiceBounds {
-  readonly startTimeoutMs?: number;
-  readonly stopTimeoutMs?: number;
+export interface ProcessServiceBounds extends ServiceBounds {
   readonly restartDelayMs?: number;
-  /** Silence after READY for which the agent is ended. Default: none is too long */
+  /** A ready agent that is silent for this long is restarted. Default: no watchdog. */
   readonly watchdogMs?: number;
 }
 
-/** What the adapter is made of. */
 export interface ProcessServiceOptions extends AgentSurroundings {
   readonly paths: Pick<
     ManagedPaths,
@@ -52,31 +42,31 @@ export interface ProcessServiceOptions extends AgentSurroundings {
   readonly fs: FileSystem;
   readonly log: Logger;
   readonly bounds?: ProcessServiceBounds;
-  /** Default {@link systemClock} */
   readonly clock?: Clock;
 }
 
-/** A service manager that is itself a part of the updater. */
 export type ProcessService = ManagedService;
 
 const STOPPING = { kind: "no-verdict", why: "stopping", message: "the updater is stopping" } as const;
-const CANCELED = { kind: "no-verdict", why: "canceled", message: "a stop came before the agent was ready" } as const;
-/** The updater's bounds are the service's own and a margin. */
-const START_MARGIN_MS = UPDATER_START_BOUND_MS - SERVICE_START_TIMEOUT_MS;
-const STOP_MARGIN_MS = UPDATER_STOP_BOUND_MS - SERVICE_STOP_TIMEOUT_MS;
+const CANCELED = { kind: "no-verdict", why: "canceled", message: "the agent was stopped before it was ready" } as const;
+const ACTIVE_STATES = {
+  starting: "activating",
+  running: "active",
+  ending: "deactivating",
+  restarting: "activating",
+} as const;
 
 class ProcessServiceAdapter implements ProcessService {
   readonly unit = "fleet-agent";
   readonly #options: ProcessServiceOptions;
   readonly #clock: Clock;
-  readonly #startTimeoutMs: number;
-  readonly #stopTimeoutMs: number;
+  readonly #times: ServiceTimes;
   readonly #closing = new AbortController();
   readonly #output: AgentOutput;
   readonly #record: ProcessRecordFile;
   readonly #inbox: NotifyInbox;
   #supervision: Supervision | null = null;
-  /** Starts of the agent by this life of the updater, for the agent's vitals. */
+  /** How often this updater process has started the agent, for the agent's vitals. */
   #starts = 0;
   #stopping: Promise<StopOutcome> | null = null;
   /** Whether the last stop had to kill. */
@@ -86,8 +76,7 @@ class ProcessServiceAdapter implements ProcessService {
     const { paths, fs, log, bounds, clock = systemClock, user } = options;
     this.#options = options;
     this.#clock = clock;
-    this.#startTimeoutMs = loweredBound(SERVICE_START_TIMEOUT_MS, bounds?.startTimeoutMs);
-    this.#stopTimeoutMs = loweredBound(SERVICE_STOP_TIMEOUT_MS, bounds?.stopTimeoutMs);
+    this.#times = serviceTimes(bounds);
     this.#output = new AgentOutput(paths.agentOutput);
     this.#record = new ProcessRecordFile(fs, paths.processRecord, log);
     this.#inbox = new NotifyInbox({
@@ -96,9 +85,9 @@ class ProcessServiceAdapter implements ProcessService {
       log,
       onNotification: (notification) => {
         const taken = this.#supervision?.run?.take(notification, clock.monotonicMs());
-        if (taken !== true) log.debug("notification not for the agent's process", { ...notification });
+        if (taken !== true) log.debug("ignoring a notification from another process", { ...notification });
       },
-      ...(user === undefined ? {} : { gid: user.gid }),
+      gid: user?.gid,
     });
   }
 
@@ -118,12 +107,12 @@ class ProcessServiceAdapter implements ProcessService {
     const supervision = this.#supervision ?? this.#supervise(null);
     const { phase, run } = supervision;
     if (phase === "running" && run !== null) return { kind: "ready", invocationId: run.invocationId };
-    const boundMs = this.#startTimeoutMs + START_MARGIN_MS;
+    const boundMs = this.#times.startBoundMs;
     try {
       return await withDeadline(boundMs, "start the agent", () => supervision.nextOutcome(), { clock: this.#clock });
     } catch (error) {
       if (!isFleetError(error, "E_DEADLINE")) throw error;
-      return { kind: "no-verdict", why: "bus-error", message: `the start had no outcome within ${boundMs} ms` };
+      return { kind: "no-verdict", why: "bus-error", message: `the start did not finish within ${boundMs} ms` };
     }
   }
 
@@ -140,13 +129,13 @@ class ProcessServiceAdapter implements ProcessService {
   async stop(): Promise<StopOutcome> {
     if (this.#closing.signal.aborted) return STOPPING;
     this.#stopping ??= this.#stop().finally(() => this.#stopping = null);
-    const boundMs = this.#stopTimeoutMs + STOP_MARGIN_MS;
+    const boundMs = this.#times.stopBoundMs;
     const stopping = this.#stopping;
     try {
       return await withDeadline(boundMs, "stop the agent", () => stopping, { clock: this.#clock });
     } catch (error) {
       if (!isFleetError(error, "E_DEADLINE")) throw error;
-      return { kind: "not-stopped", message: `the agent had not stopped within ${boundMs} ms` };
+      return { kind: "not-stopped", message: `the agent did not stop within ${boundMs} ms` };
     }
   }
 
@@ -169,18 +158,13 @@ class ProcessServiceAdapter implements ProcessService {
     const supervision = this.#supervision;
     if (supervision === null) return { active: this.#failed ? "failed" : "inactive", restarts: 0 };
     const { phase, run, restarts } = supervision;
-    const gone = phase === "restarting" || run === null;
-    return {
-      active: this.#stopping !== null || phase === "ending"
-        ? "deactivating"
-        : phase === "running"
-        ? "active"
-        : "activating",
+    return defined({
+      active: this.#stopping === null ? ACTIVE_STATES[phase] : "deactivating",
       restarts,
-      ...(gone ? {} : { mainPid: run.process.pid }),
-      ...(run === null ? {} : { invocationId: run.invocationId }),
-      ...(run?.statusText === undefined ? {} : { statusText: run.statusText }),
-    };
+      mainPid: phase === "restarting" ? undefined : run?.process.pid,
+      invocationId: run?.invocationId,
+      statusText: run?.statusText,
+    });
   }
 
   #supervise(adopted: AgentRun | null): Supervision {
@@ -194,9 +178,9 @@ class ProcessServiceAdapter implements ProcessService {
       onReady: (run) => this.#remember(run),
       clock: this.#clock,
       log,
-      startTimeoutMs: this.#startTimeoutMs,
+      startTimeoutMs: this.#times.startTimeoutMs,
       restartDelayMs: loweredBound(SERVICE_RESTART_DELAY_MS, bounds?.restartDelayMs),
-      ...(bounds?.watchdogMs === undefined ? {} : { watchdogMs: bounds.watchdogMs }),
+      watchdogMs: bounds?.watchdogMs,
     }, adopted);
     this.#supervision = supervision;
     void this.#boundOutput(supervision.signal);
@@ -231,13 +215,14 @@ class ProcessServiceAdapter implements ProcessService {
     this.#record.save({ schema: 1, bootId, pid, startTicks, invocationId, ready: isReady });
   }
 
-  /** Ends what is left of a run and all that only the environment tells to belong to the agent. */
+  /** Terminates what is left of a run, and every process that has the agent's `NOTIFY_SOCKET`. */
   #clear(run: AgentRun | null): Promise<Termination> {
     return terminate({
       mark: { name: "NOTIFY_SOCKET", value: this.#options.paths.notifySocket },
-      timeoutMs: this.#stopTimeoutMs,
+      timeoutMs: this.#times.stopTimeoutMs,
       signal: this.#closing.signal,
-      ...(run === null ? {} : { leader: run.process, leaderExited: run.process.exited }),
+      leader: run?.process,
+      leaderExited: run?.process.exited,
     }, this.#clock);
   }
 
@@ -248,7 +233,7 @@ class ProcessServiceAdapter implements ProcessService {
     const termination = await this.#clear(supervision?.run ?? null);
     if (this.#closing.signal.aborted) return STOPPING;
     if (termination === "left") {
-      return { kind: "not-stopped", message: "a process of the agent is left and cannot be killed" };
+      return { kind: "not-stopped", message: "an agent process is still running and cannot be killed" };
     }
     supervision?.run?.process.release();
     this.#supervision = null;
@@ -270,7 +255,7 @@ class ProcessServiceAdapter implements ProcessService {
   }
 }
 
-/** The binary that the link selects, so that a later change of the link cannot mix two of them in one start. */
+/** Resolves the link once, so that changing it cannot mix two binaries in one start. */
 function selectedProgram(link: string): string {
   try {
     return Deno.realPathSync(link);
@@ -280,10 +265,9 @@ function selectedProgram(link: string): string {
 }
 
 /**
- * Opens the process adapter and adopts the agent of an earlier updater. The caller holds the updater's lock.
+ * Opens the service and adopts an earlier updater's agent. The caller must hold the updater's lock.
  *
- * @param options Paths, user, bounds
- * @throws {FleetError} `E_NOTIFY_*` when the notify socket cannot be made
+ * @throws {FleetError} `E_NOTIFY_*` if the notify socket cannot be created
  */
 export async function openProcessService(options: ProcessServiceOptions): Promise<ProcessService> {
   const adapter = new ProcessServiceAdapter(options);

@@ -1,10 +1,12 @@
 /**
- * Supervises the agent from a start to the next stop, as systemd does with `Restart=always`: it starts the program,
- * waits for READY, and starts it again whenever it has ended.
+ * Supervises the agent from a start to the next stop, as systemd does with `Restart=always`: starts it, waits for
+ * READY, and restarts it whenever it exits.
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import { errorText } from "../../../contracts/errors.ts";
+import { onAbort, pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { StartOutcome } from "../../agent_upgrade/ports.ts";
@@ -13,28 +15,23 @@ import { EXIT_EXEC } from "../systemd/unit_properties.ts";
 import { type AgentRun, type ProcessExit, SpawnError } from "./agent_process.ts";
 import type { Termination } from "./terminate.ts";
 
-/** What a supervision works with. */
-export interface SupervisionContext {
-  /** Starts the program that is selected now. @throws {SpawnError} */
+interface SupervisionContext {
+  /** Starts the currently selected binary. @throws {SpawnError} */
   launch(): Promise<AgentRun>;
-  /** Ends what is left of a run, or of anything that no run knows of. */
+  /** Terminates what is left of a run, and any stray agent processes. */
   clear(run: AgentRun | null): Promise<Termination>;
-  /** Takes every notification that has been sent. */
   flushNotifications(): Promise<void>;
-  /** The end of the program's output. */
   outputTail(): Uint8Array;
-  /** A run has become ready. */
   onReady(run: AgentRun): void;
   readonly clock: Clock;
   readonly log: Logger;
   readonly startTimeoutMs: number;
   readonly restartDelayMs: number;
-  /** Silence after READY for which a run is ended; left out: none. */
-  readonly watchdogMs?: number;
+  /** A ready agent that is silent for this long is restarted. Default: no watchdog. */
+  readonly watchdogMs?: number | undefined;
 }
 
-/** Where a supervision stands. */
-export type SupervisionPhase = "starting" | "running" | "ending" | "restarting";
+type SupervisionPhase = "starting" | "running" | "ending" | "restarting";
 
 type RunEvent =
   | { readonly kind: "ready" }
@@ -42,7 +39,6 @@ type RunEvent =
   | { readonly kind: "timeout" }
   | { readonly kind: "ended" };
 
-/** Supervises the agent from a start to the next stop. */
 export class Supervision {
   readonly #context: SupervisionContext;
   readonly #ending = new AbortController();
@@ -51,14 +47,10 @@ export class Supervision {
   #phase: SupervisionPhase = "starting";
   #run: AgentRun | null = null;
   #restarts = 0;
-  /** Resolves once it has ended; the last run may live on. */
+  /** Resolves when supervision has ended; the agent may still be running. */
   readonly done: Promise<void>;
 
-  /**
-   * Begins at once.
-   *
-   * @param adopted A run that is ready already, of an earlier updater
-   */
+  /** Starts at once. @param adopted A ready agent that an earlier updater started */
   constructor(context: SupervisionContext, adopted: AgentRun | null) {
     this.#context = context;
     this.#run = adopted;
@@ -80,12 +72,12 @@ export class Supervision {
     return this.#restarts;
   }
 
-  /** Aborts when it ends. */
+  /** Aborts when supervision ends. */
   get signal(): AbortSignal {
     return this.#ending.signal;
   }
 
-  /** The outcome of the start that is under way, or of the next one, which then begins at once. */
+  /** The outcome of the start in progress, or of the next one, which then skips the restart delay. */
   nextOutcome(): Promise<StartOutcome> {
     const { promise, resolve } = Promise.withResolvers<StartOutcome>();
     this.#waiting.add(resolve);
@@ -93,11 +85,7 @@ export class Supervision {
     return promise;
   }
 
-  /**
-   * Ends it. The run is left alone.
-   *
-   * @param outcome What those who wait for a start are told
-   */
+  /** Stops supervising and leaves the agent running. Pending starts resolve with `outcome`. */
   end(outcome: StartOutcome): void {
     this.#ending.abort();
     this.#pause.abort();
@@ -120,13 +108,13 @@ export class Supervision {
       this.#phase = "restarting";
       this.#restarts++;
       this.#pause = new AbortController();
-      // Whoever waits for a start does not wait for the pause.
-      if (this.#waiting.size === 0) await clock.sleep(restartDelayMs, this.#pause.signal).catch(() => {});
+      // A requested start skips the restart delay.
+      if (this.#waiting.size === 0) await pause(clock, restartDelayMs, this.#pause.signal);
       log.debug("agent restarting", { restarts: this.#restarts });
     }
   }
 
-  /** Starts the program, answers those who wait, and gives whether it is ready. */
+  /** Starts the agent and resolves pending starts. @returns whether it became ready */
   async #start(): Promise<boolean> {
     this.#phase = "starting";
     const outcome = await this.#outcome();
@@ -140,7 +128,7 @@ export class Supervision {
   async #outcome(): Promise<StartOutcome | null> {
     const { clear, launch, startTimeoutMs, clock, log, onReady, flushNotifications } = this.#context;
     if (await clear(null) === "left") {
-      return { kind: "no-verdict", why: "refused", message: "a process of the agent is left and cannot be killed" };
+      return { kind: "no-verdict", why: "refused", message: "an agent process is still running and cannot be killed" };
     }
     if (this.signal.aborted) return null;
     let run: AgentRun;
@@ -156,7 +144,7 @@ export class Supervision {
       ready: run.ready,
     });
     if (event.kind === "ended") return null;
-    // Its last words count, also those that it said right before its end.
+    // Notifications sent just before the exit still count.
     if (event.kind !== "ready") await flushNotifications();
     if (!run.isReady) return this.#failure(run, event);
     log.info("agent ready", { pid: run.process.pid, durationMs: this.#ageMs(run) });
@@ -179,11 +167,11 @@ export class Supervision {
       lastLines: lastLines(outputTail()),
       durationMs,
       invocationId: run.invocationId,
-      ...(run.statusText === undefined ? {} : { statusText: run.statusText }),
+      ...defined({ statusText: run.statusText }),
     };
   }
 
-  /** Waits while a ready run lives and says so. */
+  /** Waits until the ready agent exits or its watchdog times out. */
   async #untilEnd(): Promise<void> {
     const { log, watchdogMs } = this.#context;
     const run = this.#run;
@@ -192,11 +180,10 @@ export class Supervision {
       timeout: (signal) => this.#untilSilent(run, signal),
       ready: new Promise(() => {}),
     });
-    if (event.kind === "timeout") log.warn("agent silent", { pid: run.process.pid, watchdogMs });
-    if (event.kind === "exited") log.warn("agent ended", { pid: run.process.pid, ...event.exit });
+    if (event.kind === "timeout") log.warn("agent watchdog timed out", { pid: run.process.pid, watchdogMs });
+    if (event.kind === "exited") log.warn("agent exited", { pid: run.process.pid, ...event.exit });
   }
 
-  /** Resolves when a run has not said for too long that it is alive. */
   async #untilSilent(run: AgentRun, signal: AbortSignal): Promise<void> {
     const { clock, watchdogMs } = this.#context;
     if (watchdogMs === undefined) return await new Promise(() => {});
@@ -207,15 +194,12 @@ export class Supervision {
     }
   }
 
-  /** What happens first to a run. */
   async #firstEvent(
     run: AgentRun,
     { timeout, ready }: { readonly timeout: (signal: AbortSignal) => Promise<void>; readonly ready: Promise<void> },
   ): Promise<RunEvent> {
     const { promise, resolve } = Promise.withResolvers<RunEvent>();
-    const onEnd = () => resolve({ kind: "ended" });
-    if (this.signal.aborted) onEnd();
-    this.signal.addEventListener("abort", onEnd, { once: true });
+    using _ = onAbort(this.signal, () => resolve({ kind: "ended" }));
     const timing = new AbortController();
     timeout(timing.signal).then(() => resolve({ kind: "timeout" }), () => {});
     ready.then(() => resolve({ kind: "ready" }), () => {});
@@ -224,28 +208,23 @@ export class Supervision {
       return await promise;
     } finally {
       timing.abort();
-      this.signal.removeEventListener("abort", onEnd);
     }
   }
 }
 
 function spawnFailure(error: unknown): StartOutcome {
   const message = errorText(error);
-  // A machine without room for a process says nothing about the program.
+  // A lack of resources is not the binary's fault.
   if (!(error instanceof SpawnError) || error.resources) return { kind: "no-verdict", why: "refused", message };
   return { kind: "failed", result: "exit-code", exitCode: EXIT_EXEC, lastLines: [message], durationMs: 0 };
 }
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;
 
-/** Signals that end a daemon cleanly in systemd's eyes: before READY they break the protocol as exit 0 does. */
+/** systemd treats these as a clean exit, so before READY they are a protocol failure, like exit code 0. */
 const CLEAN_SIGNALS: ReadonlySet<string> = new Set(["SIGHUP", "SIGINT", "SIGTERM", "SIGPIPE"]);
 
-/**
- * The result of a process that ended before READY.
- *
- * @param exit How it ended
- */
+/** systemd's `$SERVICE_RESULT` for a `Type=notify` service that exits before READY (systemd.exec(5)). */
 export function startResult({ exitCode, signal }: ProcessExit): Pick<Failed, "result" | "exitCode" | "signal"> {
   if (signal !== undefined) return { result: CLEAN_SIGNALS.has(signal) ? "protocol" : "signal", signal };
   if (exitCode === undefined || exitCode === 0) return { result: "protocol", exitCode: 0 };

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { startResult } from "./supervision.ts";
 
-Deno.test("startResult() uses systemd's words", () => {
+Deno.test("startResult() uses systemd's result names", () => {
   assertEquals(startResult({ exitCode: 0 }), { result: "protocol", exitCode: 0 });
   assertEquals(startResult({ exitCode: 1 }), { result: "exit-code", exitCode: 1 });
   assertEquals(startResult({ exitCode: 75 }), { result: "exit-code", exitCode: 75 });

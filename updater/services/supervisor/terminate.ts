@@ -1,37 +1,45 @@
 /**
- * Ends all processes of the agent: asks first, and kills what does not follow.
+ * Stops all of the agent's processes: SIGTERM first, then SIGKILL.
  *
  * @module
  */
 import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../../contracts/limits.ts";
+import { onAbort, pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
-import { groupMembers, markedProcesses, type ProcessInfo, processInfo, sendSignal, signalGroup } from "../processes.ts";
+import {
+  groupMembers,
+  isAlive,
+  markedProcesses,
+  type ProcessIdentity,
+  type ProcessInfo,
+  sendSignal,
+  signalGroup,
+} from "../processes.ts";
 
-/** How it went: there was nothing, all ended, some had to be killed, or some are left. */
+/** Nothing was running, everything exited, some had to be killed, or some are still running. */
 export type Termination = "none" | "ended" | "killed" | "left";
 
-/** What is ended. */
-export interface TerminationTarget {
+interface TerminationTarget {
   /** The process that leads the group, if it is known. */
-  readonly leader?: Pick<ProcessInfo, "pid" | "startTicks">;
-  /** A variable of the environment that only processes of the agent have. */
+  readonly leader?: ProcessIdentity | undefined;
+  /** An environment variable that only the agent's processes have. */
   readonly mark: { readonly name: string; readonly value: string };
-  /** Time to follow the request, in ms. */
+  /** The time between SIGTERM and SIGKILL. */
   readonly timeoutMs: number;
-  /** Resolves when the leader has ended: sooner known than by looking. */
-  readonly leaderExited?: Promise<unknown>;
-  /** Gives up: what has not ended by then is left, and not killed. */
+  /** Reports the leader's exit sooner than polling would. */
+  readonly leaderExited?: Promise<unknown> | undefined;
+  /** Stops waiting, and leaves any remaining processes running. */
   readonly signal: AbortSignal;
 }
 
-/** Looks first often, then seldom: most agents end at once, some drain for a minute. */
+/** Polling slows down: most agents exit at once, but some drain for a minute. */
 const POLL_MAX_MS = 10 * PROCESS_POLL_MS;
 
-/** The group's living members; none when the leader's id belongs to a later process by now. */
+/** The group's live members; none if the leader's pid has been reused. */
 function groupOf({ leader }: TerminationTarget): ProcessInfo[] {
   if (leader === undefined) return [];
   const members = groupMembers(leader.pid);
-  // Linux gives no id again while a group bears it: only a new leader can have taken it.
+  // Linux never reuses the id of an existing group, so checking the leader is enough.
   return members.some(({ pid, startTicks }) => pid === leader.pid && startTicks !== leader.startTicks) ? [] : members;
 }
 
@@ -42,12 +50,7 @@ function livingProcesses(target: TerminationTarget): ProcessInfo[] {
   return [...members, ...markedProcesses(name, value).filter(({ pid }) => !known.has(pid))];
 }
 
-function isGone({ pid, startTicks }: Pick<ProcessInfo, "pid" | "startTicks">): boolean {
-  const now = processInfo(pid);
-  return now === null || now.ended || now.startTicks !== startTicks;
-}
-
-/** Waits until none of the processes is left, a moment has come, or the signal aborts. */
+/** Waits until the processes are gone, the deadline passes, or the signal aborts. */
 async function untilGone(
   processes: readonly ProcessInfo[],
   endMs: number,
@@ -55,8 +58,8 @@ async function untilGone(
   signal: AbortSignal,
 ): Promise<void> {
   let pauseMs = PROCESS_POLL_MS;
-  while (!processes.every(isGone) && clock.monotonicMs() < endMs && !signal.aborted) {
-    await clock.sleep(Math.min(pauseMs, Math.max(1, endMs - clock.monotonicMs())), signal).catch(() => {});
+  while (processes.some(isAlive) && clock.monotonicMs() < endMs && !signal.aborted) {
+    await pause(clock, Math.min(pauseMs, Math.max(1, endMs - clock.monotonicMs())), signal);
     pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS);
   }
 }
@@ -71,29 +74,21 @@ async function untilEmpty(target: TerminationTarget, endMs: number, clock: Clock
   }
 }
 
-/**
- * Ends all processes of the agent.
- *
- * @param target What is ended, and for how long it is asked
- * @param clock For the bounds
- */
 export async function terminate(target: TerminationTarget, clock: Clock): Promise<Termination> {
   const { leader, timeoutMs, leaderExited, signal } = target;
   const endMs = clock.monotonicMs() + timeoutMs;
-  // The group first and without a long look: the time until the next agent is READY counts from here.
-  if (leader !== undefined && !isGone(leader)) signalGroup(leader.pid, "SIGTERM");
+  // Signal the group before scanning /proc: the device's downtime starts here.
+  if (leader !== undefined && isAlive(leader)) signalGroup(leader.pid, "SIGTERM");
   const living = livingProcesses(target);
   if (living.length === 0) return "none";
   for (const { pid, groupId } of living) if (groupId !== leader?.pid) sendSignal(pid, "SIGTERM");
-  // A stopped process can only follow once it goes on.
+  // A stopped process handles SIGTERM only once it continues.
   for (const { pid } of living) sendSignal(pid, "SIGCONT");
-  const looking = new AbortController();
-  const stopLooking = () => looking.abort();
-  leaderExited?.then(stopLooking, stopLooking);
-  if (signal.aborted) stopLooking();
-  signal.addEventListener("abort", stopLooking, { once: true });
-  await untilGone(living, endMs, clock, looking.signal);
-  signal.removeEventListener("abort", stopLooking);
+  const polling = new AbortController();
+  const stopPolling = () => polling.abort();
+  leaderExited?.then(stopPolling, stopPolling);
+  using _ = onAbort(signal, stopPolling);
+  await untilGone(living, endMs, clock, polling.signal);
   if (await untilEmpty(target, endMs, clock)) return "ended";
   if (signal.aborted) return "left";
   for (const { pid } of livingProcesses(target)) sendSignal(pid, "SIGKILL");

@@ -1,9 +1,10 @@
 /**
- * What the end of a systemd job says of the agent (DESIGN 5, Verdicts). Pure: the adapter gathers, this decides.
+ * Turns the result of a systemd job into a verdict on the agent. Pure: the adapter gathers the facts.
  *
  * @module
  */
 import { constants } from "node:os";
+import { defined } from "../../../contracts/defined.ts";
 import type { StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { isSetupExit, type UnitProperties } from "./unit_properties.ts";
 
@@ -15,78 +16,65 @@ export type JobEnd =
   | { readonly kind: "done" }
   /** The job failed or was canceled, or the service manager did not answer. */
   | { readonly kind: "failed"; readonly message: string }
-  /** The job was never begun: the system shuts down, the unit is gone or masked. */
+  /** The job never started: the system is shutting down, or the unit is missing or masked. */
   | { readonly kind: "refused"; readonly message: string }
-  /** Not over within the updater's bound. */
+  /** Not done within the updater's bound. */
   | { readonly kind: "late"; readonly message: string }
   /** The updater itself is stopping. */
   | { readonly kind: "abandoned" };
 
-/** Exit codes of `systemctl` from which on the job was not begun (LSB: 2 usage, 3 not implemented, 4 refused, …). */
+/**
+ * From this exit code up, `systemctl` did not start the job (LSB: 2 usage, 3 not implemented, 4 refused, and so on).
+ */
 const EXIT_REFUSED_MIN = 2;
 
-/**
- * The end of a job by the exit code of `systemctl`.
- *
- * @param exitCode The exit code
- * @param message What it printed, one line
- */
+/** Classifies the exit code of `systemctl`. */
 export function jobEndOf(exitCode: number, message: string): JobEnd {
   if (exitCode === 0) return { kind: "done" };
   return { kind: exitCode >= EXIT_REFUSED_MIN ? "refused" : "failed", message };
 }
 
-/** Results that are the process's doing, or its surroundings'; every other one says nothing about it. */
-const VERDICTS: Readonly<Record<string, StartResult>> = {
-  "protocol": "protocol",
-  "exit-code": "exit-code",
-  "signal": "signal",
-  "core-dump": "core-dump",
-  "timeout": "timeout",
-  "watchdog": "watchdog",
-  "oom-kill": "oom-kill",
-  "resources": "resources",
-};
+/** Results caused by the process or its environment. Any other result says nothing about the binary. */
+const VERDICTS: readonly StartResult[] = [
+  "protocol",
+  "exit-code",
+  "signal",
+  "core-dump",
+  "timeout",
+  "watchdog",
+  "oom-kill",
+  "resources",
+];
 
-/**
- * Name of a signal.
- *
- * @param number Its number, as waitid(2) has it
- */
 export function signalName(number: number): string | undefined {
   return Object.entries(constants.signals).find(([, value]) => value === number)?.[0];
 }
 
-/** What a unit's result is for us; undefined when it says nothing about the process. */
+/** Undefined if the unit's result is not a verdict. */
 function startResultOf({ result, execCode, execStatus }: UnitProperties): StartResult | undefined {
-  // The process never was the agent's program: what it should run in could not be made.
-  return result === "exit-code" && execCode === "exited" && isSetupExit(execStatus) ? "resources" : VERDICTS[result];
+  // The agent never ran: systemd could not set up its execution environment.
+  if (result === "exit-code" && execCode === "exited" && isSetupExit(execStatus)) return "resources";
+  return VERDICTS.find((verdict) => verdict === result);
 }
 
 function processEnd(result: StartResult, unit: UnitProperties): Pick<Failed, "exitCode" | "signal"> {
-  // What ends at a time limit ends by systemd's own signal.
+  // The exit status is then systemd's doing, not the agent's.
   if (result === "timeout" || result === "watchdog" || result === "resources") return {};
   if (unit.execCode === "exited") return { exitCode: unit.execStatus };
   if (unit.execCode === "none") return {};
-  const signal = signalName(unit.execStatus);
-  return signal === undefined ? {} : { signal };
+  return defined({ signal: signalName(unit.execStatus) });
 }
 
-/** What a start is judged by. */
 export interface StartFacts {
   readonly job: JobEnd;
-  /** The unit right after the job's end, before anything stops it; null when the service manager did not answer. */
+  /** The unit right after the job, before anything stops it; null if systemd did not answer. */
   readonly unit: UnitProperties | null;
   /** Whether the whole system is stopping. */
   readonly systemStopping: boolean;
   readonly durationMs: number;
 }
 
-/**
- * The outcome of a start. The last lines of a failed one are left to the caller.
- *
- * @param facts What is known
- */
+/** The caller fills in `lastLines` of a failed start. */
 export function startOutcomeOf({ job, unit, systemStopping, durationMs }: StartFacts): StartOutcome {
   const noVerdict = (why: "canceled" | "refused" | "bus-error" | "stopping", message: string): StartOutcome => ({
     kind: "no-verdict",
@@ -104,28 +92,23 @@ export function startOutcomeOf({ job, unit, systemStopping, durationMs }: StartF
       kind: "failed",
       result,
       ...processEnd(result, unit),
-      ...(unit.statusText === "" ? {} : { statusText: unit.statusText }),
-      ...(unit.invocationId === "" ? {} : { invocationId: unit.invocationId }),
+      ...defined({ statusText: unit.statusText || undefined, invocationId: unit.invocationId || undefined }),
       lastLines: [],
       durationMs,
     };
   }
-  // A canceled job leaves no result; nor does a start that was begun anew before it could be looked at.
+  // A canceled job leaves no result, and neither does a unit that restarted before we read it.
   return noVerdict(job.kind === "late" ? "bus-error" : "canceled", `${job.message} (${unit.active}, ${unit.result})`);
 }
 
 function readyOf(unit: UnitProperties | null): StartOutcome {
-  // systemd calls a start done, too, that it has skipped.
+  // systemd also reports a skipped start as done.
   if (unit !== null && unit.active === "inactive" && !unit.conditionMet) {
     return { kind: "no-verdict", why: "refused", message: "a condition of the unit is not met" };
   }
-  return {
-    kind: "ready",
-    ...(unit === null || unit.invocationId === "" ? {} : { invocationId: unit.invocationId }),
-  };
+  return defined({ kind: "ready", invocationId: unit?.invocationId || undefined });
 }
 
-/** What a stop is judged by. */
 export interface StopFacts {
   readonly job: JobEnd;
   readonly unit: UnitProperties | null;
@@ -133,18 +116,14 @@ export interface StopFacts {
   readonly populated: boolean;
 }
 
-/**
- * The outcome of a stop: stopped is inactive or failed with no process left, whatever the job says.
- *
- * @param facts What is known
- */
+/** The agent is stopped when its unit is inactive or failed and no process is left, whatever the job reported. */
 export function stopOutcomeOf({ job, unit, populated }: StopFacts): StopOutcome {
   if (job.kind === "abandoned") return { kind: "no-verdict", message: "the updater is stopping" };
   const jobText = job.kind === "done" ? "the stop job is done" : job.message;
   if (unit === null) return { kind: "no-verdict", message: jobText };
   const atRest = unit.active === "inactive" || unit.active === "failed";
   if (atRest && !populated) return { kind: "stopped" };
-  if (atRest) return { kind: "not-stopped", message: "a process of the agent is left and cannot be killed" };
+  if (atRest) return { kind: "not-stopped", message: "an agent process is still running and cannot be killed" };
   const message = `${jobText}, and the agent is ${unit.active} (${unit.sub})`;
   return job.kind === "late" ? { kind: "not-stopped", message } : { kind: "no-verdict", message };
 }

@@ -30,7 +30,7 @@ function start(job: JobEnd, shown: UnitProperties | null, systemStopping = false
   return ["failed", outcome.result, outcome.exitCode, outcome.signal].filter((word) => word !== undefined).join(" ");
 }
 
-Deno.test("jobEndOf() tells a job that failed from one that was never begun", () => {
+Deno.test("jobEndOf() distinguishes a failed job from one that never started", () => {
   assertEquals([0, 1, 2, 4, 5, 6].map((code) => jobEndOf(code, "m").kind), [
     "done",
     "failed",

@@ -1,23 +1,23 @@
 /**
- * The sandbox, user and environment of a unit, read from its files, so that a transient unit gets the same ones: local
- * drop-ins included, which is where a site sets its proxy.
+ * Reads a unit's sandbox, user and environment from its files, to give a transient unit the same. That includes local
+ * drop-ins, where a site sets its proxy.
  *
  * @module
  */
 import { SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
-import type { SystemTool } from "./system_tool.ts";
+import { successfulOutput, type SystemTool } from "./system_tool.ts";
 
-/** Settings of `[Service]` that are about the service's life, not about what its processes see and may do. */
-const LIFE =
+/** `[Service]` settings that control the lifecycle, rather than what the processes can see and do. */
+const LIFECYCLE =
   /^(?:Type|ExitType|Exec[A-Z]\w*|Restart\w*|StartLimit\w*|Timeout\w*|RuntimeMax\w*|RuntimeRandomized\w*|Watchdog\w*|Notify\w*|FileDescriptor\w*|PIDFile|BusName|RemainAfterExit|GuessMainPID|SuccessExitStatus|KillMode|KillSignal|RestartKillSignal|SendSIG\w*|FinalKillSignal|OOMPolicy|USBFunction\w*|Sockets|OpenFile|Standard\w*|Slice|RuntimeDirectory\w*|NonBlocking|RootDirectoryStartOnly|TTY\w*)$/;
 
-/** What the values of a unit's settings may name by `%`. */
-export type Specifiers = Readonly<Record<string, string>>;
+/** The values of `%` specifiers, by letter. */
+type Specifiers = Readonly<Record<string, string>>;
 
 /** One setting, as `Name=value`. */
 export type Setting = string;
 
-/** Lines that end in a backslash go on in the next one; comments in between are skipped (systemd.syntax(7)). */
+/** A trailing backslash continues a line; comments in between are skipped (systemd.syntax(7)). */
 function logicalLines(text: string): string[] {
   const lines: string[] = [];
   let open = "";
@@ -34,7 +34,7 @@ function logicalLines(text: string): string[] {
   return open === "" ? lines : [...lines, open.trim()];
 }
 
-/** systemd expands them in files and not in what it is told at run time. */
+/** systemd expands specifiers in unit files, but not in the properties of a transient unit. */
 function expand(value: string, specifiers: Specifiers): string | null {
   let known = true;
   const expanded = value.replaceAll(/%(.)/g, (_, letter: string) => {
@@ -47,11 +47,10 @@ function expand(value: string, specifiers: Specifiers): string | null {
 }
 
 /**
- * The settings of `[Service]` that make up the sandbox, in order: later ones add to earlier ones or, when empty, take
- * them back.
+ * The `[Service]` settings that make up the sandbox. Order matters: later ones add to earlier ones or, if empty, reset
+ * them. A setting that uses an unknown specifier is dropped.
  *
- * @param text The unit's files one after the other, as `systemctl cat` prints them
- * @param specifiers Values of the specifiers that can be known; a setting that needs another one is left out
+ * @param text The output of `systemctl cat`
  */
 export function sandboxSettings(text: string, specifiers: Specifiers): Setting[] {
   let section = "";
@@ -60,30 +59,22 @@ export function sandboxSettings(text: string, specifiers: Specifiers): Setting[]
     const header = /^\[(.+)\]$/.exec(line)?.[1];
     if (header !== undefined) section = header;
     const [, name, value] = /^([A-Za-z0-9]+)\s*=\s*(.*)$/.exec(line) ?? [];
-    if (section !== "Service" || name === undefined || value === undefined || LIFE.test(name)) continue;
+    if (section !== "Service" || name === undefined || value === undefined || LIFECYCLE.test(name)) continue;
     const expanded = expand(value, specifiers);
     if (expanded !== null) settings.push(`${name}=${expanded}`);
   }
   return settings;
 }
 
-/**
- * Names of the settings in the section `[Service]`.
- *
- * @param items What systemd prints of all that its loader reads: `NAME=TYPE` by section
- * @returns null when that is no such list
- */
-export function decodeKnownSettings(items: string): ReadonlySet<string> | null {
+/** The `[Service]` setting names in `systemd --dump-configuration-items`; null for any other text. */
+function decodeKnownSettings(items: string): ReadonlySet<string> | null {
   const [, service] = /^\[Service\]\n((?:\w+=.*\n)+)/m.exec(items) ?? [];
   return service === undefined ? null : new Set(service.match(/^\w+/gm));
 }
 
 /**
- * Leaves out what the running systemd skips in a unit's files, too. All stay where it does not say what it knows.
- *
- * @param tool Runs systemd's programs
- * @param settings Settings of a service
- * @param signal Ends the question
+ * Drops the settings that the running systemd does not know, such as `ProtectProc=` before version 247. It ignores them
+ * in a unit file, but refuses a transient unit that has one. Drops nothing if systemd cannot be asked.
  */
 export async function withKnownSettings(
   tool: SystemTool,
@@ -92,8 +83,7 @@ export async function withKnownSettings(
 ): Promise<readonly Setting[]> {
   const args = ["--dump-configuration-items"];
   const run = await tool("/lib/systemd/systemd", args, SYSTEM_TOOL_TIMEOUT_MS, signal);
-  // A list that was cut off would leave out the user as well.
-  const isWhole = run.end === "exit" && run.exitCode === 0;
-  const known = isWhole ? decodeKnownSettings(new TextDecoder().decode(run.stdout)) : null;
+  // A truncated list could drop `User=` too.
+  const known = decodeKnownSettings(successfulOutput(run) ?? "");
   return known === null ? settings : settings.filter((setting) => known.has(setting.slice(0, setting.indexOf("="))));
 }

@@ -37,7 +37,7 @@ Deno.test("sandboxSettings() keeps user, sandbox and environment, drop-ins inclu
   ]);
 });
 
-Deno.test("sandboxSettings() of the agent's own unit leave nothing of the service's life", async () => {
+Deno.test("sandboxSettings() of the agent's own unit include no lifecycle settings", async () => {
   const text = await Deno.readTextFile(new URL("../../../deploy/systemd/fleet-agent.service", import.meta.url));
   const names = sandboxSettings(text, { b: "0123" }).map((setting) => setting.slice(0, setting.indexOf("=")));
   for (const name of ["Type", "ExecStart", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "NotifyAccess"]) {

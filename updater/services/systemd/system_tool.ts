@@ -1,23 +1,23 @@
 /**
- * Runs systemd's own programs, bounded in time and output, in a language and format that do not depend on the machine.
+ * Runs systemd's command-line tools with limits on time and output, and with a fixed locale and format.
  *
  * @module
  */
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { lastLines, runBounded } from "../run_bounded.ts";
+import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./unit_properties.ts";
 
-/** How a program ended. */
 export interface ToolRun {
   readonly end: "exit" | "late" | "abandoned" | "broken";
-  /** Only of `exit`. */
+  /** -1 unless `end` is `exit`. */
   readonly exitCode: number;
   readonly stdout: Uint8Array;
-  /** What it said on standard error, as one line; for people. */
+  /** Its stderr as one line, for messages. */
   readonly message: string;
 }
 
-/** Runs a program with its arguments; never throws. */
+/** Never throws. */
 export type SystemTool = (
   program: "systemctl" | "journalctl" | "systemd-run" | "busctl" | "/lib/systemd/systemd",
   args: readonly string[],
@@ -25,7 +25,6 @@ export type SystemTool = (
   signal: AbortSignal,
 ) => Promise<ToolRun>;
 
-/** Environment of systemd's programs. */
 export const SYSTEM_TOOL_ENVIRONMENT: Readonly<Record<string, string>> = {
   PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
   LC_ALL: "C.UTF-8",
@@ -34,12 +33,6 @@ export const SYSTEM_TOOL_ENVIRONMENT: Readonly<Record<string, string>> = {
   SYSTEMD_LOG_LEVEL: "notice",
 };
 
-/**
- * Runs systemd's programs as processes.
- *
- * @param clock For the time limits
- * @param run Default {@link runBounded}, on this machine
- */
 export function systemTool(clock: Clock, run: typeof runBounded = runBounded): SystemTool {
   return async (program, args, timeoutMs, signal) => {
     const none = { exitCode: -1, stdout: new Uint8Array() };
@@ -51,11 +44,11 @@ export function systemTool(clock: Clock, run: typeof runBounded = runBounded): S
         clock,
         signal,
       });
-      const said = lastLines(ended.stderr).join("; ");
-      const message = said === "" ? `${program} ended with ${ended.exitCode ?? ended.end}` : said;
+      const stderr = lastLines(ended.stderr).join("; ");
+      const message = stderr === "" ? `${program} ended with ${ended.exitCode ?? ended.end}` : stderr;
       const { stdout } = ended;
       if (ended.end === "exit") return { end: "exit", exitCode: ended.exitCode ?? -1, stdout, message };
-      if (ended.end === "timeout") return { ...none, end: "late", stdout, message: `not over within ${timeoutMs} ms` };
+      if (ended.end === "timeout") return { ...none, end: "late", stdout, message: `not done within ${timeoutMs} ms` };
       if (ended.end === "canceled") return { ...none, end: "abandoned", stdout, message };
       return { ...none, end: "broken", stdout, message };
     } catch {
@@ -64,14 +57,7 @@ export function systemTool(clock: Clock, run: typeof runBounded = runBounded): S
   };
 }
 
-/**
- * Runs `systemctl`, which never asks or pages.
- *
- * @param tool Runs systemd's programs
- * @param args Its arguments
- * @param signal Ends it
- * @param timeoutMs Default {@link SYSTEM_TOOL_TIMEOUT_MS}
- */
+/** Runs `systemctl` without prompts or a pager. */
 export function systemctl(
   tool: SystemTool,
   args: readonly string[],
@@ -81,26 +67,26 @@ export function systemctl(
   return tool("systemctl", ["--no-ask-password", "--no-pager", ...args], timeoutMs, signal);
 }
 
-/**
- * Whether the whole system is stopping: whatever ends then was ended by it.
- *
- * @param tool Runs systemd's programs
- * @param signal Ends it; the answer is then false
- */
+/** The stdout of a successful run; null for any other, whose output may be incomplete. */
+export function successfulOutput(run: ToolRun): string | null {
+  return run.end === "exit" && run.exitCode === 0 ? new TextDecoder().decode(run.stdout) : null;
+}
+
+/** The state of a unit, or null if systemd does not answer. */
+export async function showUnit(tool: SystemTool, unit: string, signal: AbortSignal): Promise<UnitProperties | null> {
+  const run = await systemctl(tool, ["show", unit, `--property=${UNIT_PROPERTIES.join(",")}`], signal);
+  return decodeUnitProperties(successfulOutput(run) ?? "");
+}
+
+/** Whether the system is shutting down, which explains any process that exits meanwhile. False if the signal aborts. */
 export async function isSystemStopping(tool: SystemTool, signal: AbortSignal): Promise<boolean> {
   const { stdout } = await systemctl(tool, ["is-system-running"], signal);
   return new TextDecoder().decode(stdout).trim() === "stopping";
 }
 
-/**
- * Ends a transient unit, also one that a killed updater left behind, and has systemd forget it, which it would show as
- * failed.
- *
- * @param tool Runs systemd's programs
- * @param unit Its name
- */
+/** Kills a transient unit, even one that a crashed updater left behind, and clears its failed state. */
 export async function endTransientUnit(tool: SystemTool, unit: string): Promise<void> {
-  // It ends the unit also when the updater itself is ending.
+  // Not abortable: the unit must go even when the updater is stopping.
   const { signal } = new AbortController();
   await systemctl(tool, ["kill", "--signal=SIGKILL", unit], signal);
   await systemctl(tool, ["stop", unit], signal);

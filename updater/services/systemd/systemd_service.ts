@@ -1,59 +1,37 @@
 /**
- * The systemd adapter of {@link ServiceManager}: jobs and questions by `systemctl`, bounded; verdicts by
- * `job_outcome.ts`. The agent is systemd's child, so that it outlives the updater and is started at boot without it.
+ * The service manager that drives systemd through `systemctl`; `job_outcome.ts` judges the results. The agent is
+ * systemd's child, so it outlives the updater and starts at boot without it.
  *
- * Guarantees:
- * - a start ends with its job; the result and the last `STATUS=` are read before anything can stop the unit;
- * - stopped means that the kernel knows of no process in the unit's control group any more;
- * - a call never outlasts the updater's bound, and the updater's own end makes it no verdict.
+ * - A start ends with its job. The result and the last `STATUS=` are read before anything can stop the unit.
+ * - Stopped means that the kernel reports no process in the unit's control group.
+ * - No call outlasts the updater's bound. One that the updater's shutdown interrupts has no verdict.
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import {
-  POST_MORTEM_LINES_MAX,
-  PROCESS_POLL_MS,
-  SERVICE_START_TIMEOUT_MS,
-  SERVICE_STOP_TIMEOUT_MS,
-  SYSTEM_TOOL_TIMEOUT_MS,
-  UPDATER_START_BOUND_MS,
-  UPDATER_STOP_BOUND_MS,
-} from "../../../contracts/limits.ts";
-import { loweredBound } from "../../../lib/config/bounds.ts";
+import { POST_MORTEM_LINES_MAX, PROCESS_POLL_MS, SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { pause } from "../../../lib/async.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { lastLines } from "../run_bounded.ts";
+import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
 import { type JobEnd, jobEndOf, startOutcomeOf, stopOutcomeOf } from "./job_outcome.ts";
-import { isSystemStopping, systemctl, type SystemTool, systemTool } from "./system_tool.ts";
-import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./unit_properties.ts";
+import { isSystemStopping, showUnit, systemctl, type SystemTool, systemTool } from "./system_tool.ts";
+import type { UnitProperties } from "./unit_properties.ts";
 
-/** The agent's unit. */
 export const AGENT_UNIT = "fleet-agent.service";
 
-/** Bounds of the unit, in ms; each can be lowered below its limit only. */
-export interface SystemdServiceBounds {
-  readonly startTimeoutMs?: number;
-  readonly stopTimeoutMs?: number;
-}
-
-/** What the adapter is made of. */
-export interface SystemdServiceOptions {
+interface SystemdServiceOptions {
   readonly log: Logger;
-  readonly bounds?: SystemdServiceBounds;
-  /** Default {@link AGENT_UNIT} */
+  readonly bounds?: ServiceBounds;
   readonly unit?: string;
-  /** Default {@link systemClock} */
   readonly clock?: Clock;
-  /** Default systemd's own programs */
   readonly tool?: SystemTool;
   /** Whether a process is left in a control group. Default {@link hasProcesses} */
   readonly isPopulated?: (controlGroup: string) => Promise<boolean>;
 }
-
-/** The updater's bounds are the unit's own and a margin. */
-const START_MARGIN_MS = UPDATER_START_BOUND_MS - SERVICE_START_TIMEOUT_MS;
-const STOP_MARGIN_MS = UPDATER_STOP_BOUND_MS - SERVICE_STOP_TIMEOUT_MS;
 
 class SystemdService implements ManagedService {
   readonly unit: string;
@@ -62,11 +40,10 @@ class SystemdService implements ManagedService {
   readonly #clock: Clock;
   readonly #tool: SystemTool;
   readonly #isPopulated: (controlGroup: string) => Promise<boolean>;
-  readonly #startBoundMs: number;
-  readonly #stopBoundMs: number;
+  readonly #times: ServiceTimes;
   readonly #closing = new AbortController();
   readonly #running = new Set<Promise<unknown>>();
-  /** The `reset-failed` that the last stop has begun for the next start. */
+  /** The `reset-failed` that the last stop launched for the next start. */
   #resetting: Promise<void> | null = null;
 
   constructor(options: SystemdServiceOptions) {
@@ -77,8 +54,7 @@ class SystemdService implements ManagedService {
     this.#clock = clock;
     this.#tool = options.tool ?? systemTool(clock);
     this.#isPopulated = options.isPopulated ?? hasProcesses;
-    this.#startBoundMs = loweredBound(SERVICE_START_TIMEOUT_MS, bounds?.startTimeoutMs) + START_MARGIN_MS;
-    this.#stopBoundMs = loweredBound(SERVICE_STOP_TIMEOUT_MS, bounds?.stopTimeoutMs) + STOP_MARGIN_MS;
+    this.#times = serviceTimes(bounds);
   }
 
   start(): Promise<StartOutcome> {
@@ -87,38 +63,38 @@ class SystemdService implements ManagedService {
 
   async stop(): Promise<StopOutcome> {
     const outcome = await this.#track(this.#stop());
-    // Beside what the caller does before the next start: the device has no agent, and a process takes a part of that time.
+    // Overlap it with the caller's work before the next start: the device has no agent, so every millisecond counts.
     if (outcome.kind === "stopped") this.#resetting = this.#track(this.#resetFailed());
     return outcome;
   }
 
   async leaveRunning(): Promise<void> {
     await this.#track(this.#forgetFailures());
-    const run = await this.#track(this.#systemctl(["start", "--no-block", this.unit], SYSTEM_TOOL_TIMEOUT_MS));
-    // Nobody asks again before the next start of the updater or of the device.
-    if (run.exitCode !== 0) this.#log.warn("agent cannot be left running", { problem: run.message });
+    const run = await this.#track(this.#systemctl(["start", "--no-block", this.unit]));
+    // Nothing retries this until the updater or the device restarts.
+    if (run.exitCode !== 0) this.#log.warn("cannot queue a start of the agent", { problem: run.message });
   }
 
   async show(): Promise<ServiceState> {
     const unit = await this.#track(this.#properties());
     if (unit === null) {
-      throw new FleetError(`Cannot ask systemd for ${this.unit}: it does not answer`, {
+      throw new FleetError(`Cannot read the state of ${this.unit}: systemd does not answer`, {
         code: "E_SERVICE_MANAGER",
         retry: "transient",
         failureClass: "environment",
       });
     }
     const { active, restarts, mainPid, invocationId, statusText } = unit;
-    return {
+    return defined({
       active,
       restarts,
-      ...(mainPid === 0 ? {} : { mainPid }),
-      ...(invocationId === "" ? {} : { invocationId }),
-      ...(statusText === "" ? {} : { statusText }),
-    };
+      mainPid: mainPid || undefined,
+      invocationId: invocationId || undefined,
+      statusText: statusText || undefined,
+    });
   }
 
-  /** systemd does it: the unit is enabled, and a person who has stopped it has had a reason. */
+  /** Left to systemd: the unit is enabled, and whoever stopped it had a reason. */
   ensureRunning(): void {}
 
   async close(): Promise<void> {
@@ -137,7 +113,7 @@ class SystemdService implements ManagedService {
     await this.#forgetFailures();
     const startMs = this.#clock.monotonicMs();
     const sinceMs = this.#clock.nowMs();
-    const job = await this.#job("start", this.#startBoundMs);
+    const job = await this.#job("start", this.#times.startBoundMs);
     const durationMs = Math.round(this.#clock.monotonicMs() - startMs);
     const unit = job.kind === "abandoned" ? null : await this.#properties();
     const systemStopping = job.kind !== "done" && job.kind !== "abandoned" &&
@@ -152,23 +128,23 @@ class SystemdService implements ManagedService {
     return { ...outcome, lastLines: await this.#lastLines(unit, sinceMs) };
   }
 
-  /** What comes before every start: earlier ones must not make systemd refuse it, nor be taken for it (issue 4). */
+  /** Runs before every start, so that earlier failures neither trip the start limit nor pass for its result. */
   async #forgetFailures(): Promise<void> {
     await (this.#resetting ?? this.#resetFailed());
     this.#resetting = null;
   }
 
   async #resetFailed(): Promise<void> {
-    // It fails for a unit that is not loaded, which has nothing to forget.
-    await this.#systemctl(["reset-failed", this.unit], SYSTEM_TOOL_TIMEOUT_MS);
+    // This fails for a unit that is not loaded, which has nothing to reset.
+    await this.#systemctl(["reset-failed", this.unit]);
   }
 
   async #stop(): Promise<StopOutcome> {
-    const endMs = this.#clock.monotonicMs() + this.#stopBoundMs;
+    const endMs = this.#clock.monotonicMs() + this.#times.stopBoundMs;
     const before = await this.#properties();
-    const job = await this.#job("stop", this.#stopBoundMs);
+    const job = await this.#job("stop", this.#times.stopBoundMs);
     const known = before?.controlGroup ?? "";
-    // The device has no agent now, and every question to systemd takes a process.
+    // Fast path: the device has no agent now, and each query to systemd spawns a process.
     if (job.kind === "done" && known !== "" && !await this.#isPopulated(known)) return { kind: "stopped" };
     for (;;) {
       const unit = await this.#properties();
@@ -179,7 +155,7 @@ class SystemdService implements ManagedService {
       const over = this.#clock.monotonicMs() >= endMs || this.#closing.signal.aborted;
       // A process that is being torn down is given the rest of the bound.
       if (outcome.kind !== "not-stopped" || job.kind !== "done" || over) return outcome;
-      await this.#clock.sleep(PROCESS_POLL_MS, this.#closing.signal).catch(() => {});
+      await pause(this.#clock, PROCESS_POLL_MS, this.#closing.signal);
     }
   }
 
@@ -197,65 +173,46 @@ class SystemdService implements ManagedService {
     }
   }
 
-  async #properties(): Promise<UnitProperties | null> {
-    const names = UNIT_PROPERTIES.join(",");
-    const run = await this.#systemctl(["show", this.unit, `--property=${names}`], SYSTEM_TOOL_TIMEOUT_MS);
-    return run.end === "exit" && run.exitCode === 0 ? decodeUnitProperties(new TextDecoder().decode(run.stdout)) : null;
+  #properties(): Promise<UnitProperties | null> {
+    return showUnit(this.#tool, this.unit, this.#closing.signal);
   }
 
-  #systemctl(args: readonly string[], timeoutMs: number) {
+  #systemctl(args: readonly string[], timeoutMs?: number) {
     return systemctl(this.#tool, args, this.#closing.signal, timeoutMs);
   }
 
-  /** The agent's last words, from the log of the system; none when that keeps no log. */
+  /** The agent's last lines in the system journal; none if there is no journal. */
   async #lastLines({ invocationId, execPid }: UnitProperties, sinceMs: number): Promise<readonly string[]> {
     const { signal } = this.#closing;
-    // What a process has written right before its end may still be on its way.
+    // Output written just before the exit may not have been stored yet.
     await this.#tool("journalctl", ["--sync"], SYSTEM_TOOL_TIMEOUT_MS, signal);
-    // Not by the boot: in a container's sandbox the kernel may tell the host's.
+    // Filter by time, not by boot: a sandbox inside a container may see the host's boot id.
     const since = `--since=@${Math.floor(sinceMs / 1_000)}`;
     const args = ["--quiet", "--no-pager", since, "--output=cat", `--lines=${POST_MORTEM_LINES_MAX}`];
-    // The log learns the invocation from a process that lives; of one that has ended it knows the unit and the pid.
+    // journald can read the invocation id only from a live process; otherwise it records just the unit and pid.
     const matches = [`_SYSTEMD_INVOCATION_ID=${invocationId}`, "+", `_SYSTEMD_UNIT=${this.unit}`, `_PID=${execPid}`];
     return lastLines((await this.#tool("journalctl", [...args, ...matches], SYSTEM_TOOL_TIMEOUT_MS, signal)).stdout);
   }
 }
 
-/**
- * The systemd adapter.
- *
- * @param options Log, bounds, unit
- */
 export function systemdService(options: SystemdServiceOptions): ManagedService {
   return new SystemdService(options);
 }
 
-/** Where the hierarchies are mounted: the unified one, and systemd's own beside the legacy ones. */
+/** Mount points of the unified cgroup hierarchy, and of systemd's legacy one. */
 const UNIFIED = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
 const LEGACY = "/sys/fs/cgroup/systemd";
 
-/**
- * Reads `cgroup.events` of the unified hierarchy.
- *
- * @param text The file's text
- */
+/** Decodes `cgroup.events` of the unified hierarchy. */
 export function isPopulated(text: string): boolean {
   return /^populated 1$/m.test(text);
 }
 
-async function read(path: string): Promise<string | null> {
-  try {
-    return await Deno.readTextFile(path);
-  } catch {
-    return null;
-  }
+function read(path: string): Promise<string | null> {
+  return Deno.readTextFile(path).catch(() => null);
 }
 
-/**
- * Whether a process is left in a control group or below it.
- *
- * @param controlGroup Its path below the root of the hierarchy
- */
+/** Asks the kernel whether a control group has processes left: systemd forgets those that survive its SIGKILL. */
 export async function hasProcesses(controlGroup: string): Promise<boolean> {
   for (const root of UNIFIED) {
     const events = await read(`${root}${controlGroup}/cgroup.events`);

@@ -10,8 +10,9 @@ import {
 import { systemClock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import type { RunOutcome } from "../run_bounded.ts";
+import type { ServiceBounds } from "../service_bounds.ts";
 import { type SystemTool, systemTool, type ToolRun } from "./system_tool.ts";
-import { hasProcesses, isPopulated, systemdService, type SystemdServiceBounds } from "./systemd_service.ts";
+import { hasProcesses, isPopulated, systemdService } from "./systemd_service.ts";
 
 const ACTIVE = "ActiveState=active\nSubState=running\nResult=success\nInvocationID=aa\nMainPID=7\n";
 const FAILED = "ActiveState=activating\nSubState=auto-restart\nResult=exit-code\nExecMainPID=7\nExecMainCode=1\n" +
@@ -25,7 +26,7 @@ interface Call {
 /** A service manager that answers from a table, by the verb. */
 function scripted(
   answers: Readonly<Record<string, Partial<ToolRun> & { readonly text?: string }>>,
-  bounds?: SystemdServiceBounds,
+  bounds?: ServiceBounds,
 ) {
   const calls: Call[] = [];
   const tool: SystemTool = (program, args, timeoutMs) => {
@@ -63,7 +64,7 @@ Deno.test("bounds can be lowered, not raised", async () => {
   assertEquals(await boundOf(SERVICE_START_TIMEOUT_MS + 1), UPDATER_START_BOUND_MS);
 });
 
-Deno.test("the unit is looked at right after a failed start, before anything else is done", async () => {
+Deno.test("the unit is read right after a failed start, before anything else is done", async () => {
   const { calls, service } = scripted({
     " start ": { exitCode: 1 },
     "show": { text: FAILED },
@@ -97,7 +98,7 @@ Deno.test("earlier failures are forgotten after a stop and before each start, an
   ]);
 });
 
-Deno.test("an agent that systemd does not take to keep running is logged, since nobody asks again", async () => {
+Deno.test("a refused background start is logged, since nothing retries it", async () => {
   const taken = scripted({});
   await taken.service.leaveRunning();
   assertEquals(taken.lines, []);
@@ -117,7 +118,7 @@ Deno.test("a failure while the system stops is no verdict", async () => {
   assertEquals(outcome.kind === "no-verdict" && outcome.why, "stopping");
 });
 
-Deno.test("a service manager that does not answer is no verdict, and an error to who asks", async () => {
+Deno.test("a service manager that does not answer is no verdict, and show() throws", async () => {
   const broken = { end: "broken", exitCode: -1, message: "systemctl cannot be started" } as const;
   const { service } = scripted({ systemctl: broken });
   const outcome = await service.start();
@@ -146,7 +147,7 @@ Deno.test("what is under way when the updater ends is no verdict", async () => {
   assertEquals(outcome.kind === "no-verdict" && outcome.why, "stopping");
 });
 
-Deno.test("systemTool() bounds time and output, and makes one line of what is said", async () => {
+Deno.test("systemTool() bounds time and output, and joins stderr into one line", async () => {
   const outcome: RunOutcome = {
     end: "exit",
     exitCode: 1,

@@ -1,6 +1,6 @@
 /**
- * Runs a candidate's self-test in a transient unit with the agent unit's user, sandbox and environment (DESIGN 5,
- * Probe). The unit has one fixed name: a run that an updater has left behind is ended by the next one.
+ * Runs a candidate's self-test in a transient unit with the agent unit's user, sandbox and environment. The unit has a
+ * fixed name, so the next updater can kill a run that was left behind.
  *
  * @module
  */
@@ -15,48 +15,36 @@ import { sandboxSettings, type Setting, withKnownSettings } from "./sandbox_sett
 import {
   endTransientUnit,
   isSystemStopping,
+  showUnit,
+  successfulOutput,
   SYSTEM_TOOL_ENVIRONMENT,
   systemctl,
   type SystemTool,
   systemTool,
 } from "./system_tool.ts";
 import { AGENT_UNIT } from "./systemd_service.ts";
-import {
-  decodeUnitProperties,
-  EXIT_EXEC,
-  isSetupExit,
-  UNIT_PROPERTIES,
-  type UnitProperties,
-} from "./unit_properties.ts";
+import { EXIT_EXEC, isSetupExit, type UnitProperties } from "./unit_properties.ts";
 
-/** The transient unit. */
 export const PROBE_UNIT = "fleet-agent-probe.service";
 
-/** What the runner works with. */
-export interface TransientRunnerOptions {
-  /** Whose sandbox it is. Default {@link AGENT_UNIT} */
+interface TransientRunnerOptions {
+  /** The unit whose sandbox is copied. */
   readonly unit?: string;
-  /** Default {@link systemClock} */
   readonly clock?: Clock;
-  /** Default systemd's own programs */
   readonly tool?: SystemTool;
-  /** Runs `systemd-run`. Default {@link runBounded}, on this machine */
+  /** Runs `systemd-run`. */
   readonly run?: typeof runBounded;
 }
 
-/**
- * A runner of candidates in a transient unit.
- *
- * @param options Unit, clock, systemd's programs
- */
 export function transientRunner(options: TransientRunnerOptions = {}): CandidateRunner {
   const { unit = AGENT_UNIT, clock = systemClock, run: runCommand = runBounded } = options;
   const tool = options.tool ?? systemTool(clock);
   return async (path, args, { timeoutMs, signal }) => {
     const files = await systemctl(tool, ["cat", unit], signal);
-    if (files.end !== "exit" || files.exitCode !== 0) throw unavailable(`it does not show ${unit}: ${files.message}`);
+    const unitText = successfulOutput(files);
+    if (unitText === null) throw unavailable(`cannot read ${unit}: ${files.message}`);
     const specifiers = { b: (currentBootId() ?? "").replaceAll("-", ""), n: PROBE_UNIT };
-    const sandbox = sandboxSettings(new TextDecoder().decode(files.stdout), specifiers);
+    const sandbox = sandboxSettings(unitText, specifiers);
     const settings = await withKnownSettings(tool, sandbox, signal);
     await endTransientUnit(tool, PROBE_UNIT);
     const run = await runCommand({
@@ -65,11 +53,10 @@ export function transientRunner(options: TransientRunnerOptions = {}): Candidate
       environment: SYSTEM_TOOL_ENVIRONMENT,
     }, { timeoutMs, maxOutputBytes: PROBE_OUTPUT_MAX_BYTES, clock, signal });
     try {
-      // It ends what runs in units before it ends the updater, and an end by its signal looks like an exit with 0.
+      // A shutdown stops this unit before the updater, and its SIGTERM looks like exit code 0.
       if (await isSystemStopping(tool, signal)) throw unavailable("the system is stopping");
       if (run.end !== "exit" || run.exitCode === 0) return run;
-      const shown = await systemctl(tool, ["show", PROBE_UNIT, `--property=${UNIT_PROPERTIES.join(",")}`], signal);
-      return ended(run, decodeUnitProperties(new TextDecoder().decode(shown.stdout)));
+      return ended(run, await showUnit(tool, PROBE_UNIT, signal));
     } finally {
       await endTransientUnit(tool, PROBE_UNIT);
     }
@@ -77,8 +64,8 @@ export function transientRunner(options: TransientRunnerOptions = {}): Candidate
 }
 
 function unitArguments(settings: readonly Setting[], timeoutMs: number): string[] {
-  // What an updater that was killed leaves behind ends by itself.
-  const life = ["Type=exec", "KillMode=control-group", `RuntimeMaxSec=${timeoutMs}ms`, "TimeoutStopSec=5s"];
+  // The unit times out by itself if the updater is killed.
+  const lifecycle = ["Type=exec", "KillMode=control-group", `RuntimeMaxSec=${timeoutMs}ms`, "TimeoutStopSec=5s"];
   return [
     "--quiet",
     "--no-ask-password",
@@ -86,28 +73,28 @@ function unitArguments(settings: readonly Setting[], timeoutMs: number): string[
     "--wait",
     `--unit=${PROBE_UNIT}`,
     "--description=Self-test of a Harmony Fleet agent",
-    ...[...settings, ...life].map((setting) => `--property=${setting}`),
+    ...[...settings, ...lifecycle].map((setting) => `--property=${setting}`),
   ];
 }
 
-/** How the candidate's own process ended: the exit code of `systemd-run` may be its own. */
+/** Takes the candidate's exit status from the unit: a failure of `systemd-run` may be its own. */
 function ended(run: RunOutcome, unit: UnitProperties | null): RunOutcome {
   if (unit === null || unit.execCode === "none") {
-    const said = new TextDecoder().decode(run.stderr).trim().split("\n").at(-1) ?? "";
-    throw unavailable(said);
+    const lastLine = new TextDecoder().decode(run.stderr).trim().split("\n").at(-1) ?? "";
+    throw unavailable(lastLine);
   }
   const { exitCode: _, ...rest } = run;
   if (unit.execCode !== "exited") return { ...rest, end: "signal", signal: signalName(unit.execStatus) ?? "unknown" };
   const { execStatus } = unit;
   if (execStatus === EXIT_EXEC) throw new FleetError("the candidate cannot be executed", { code: "E_NOT_EXECUTABLE" });
   if (unit.result !== "success" && isSetupExit(execStatus)) {
-    throw unavailable(`it cannot make the sandbox of the self-test (status ${execStatus})`);
+    throw unavailable(`cannot set up the sandbox (status ${execStatus})`);
   }
   return { ...rest, end: "exit", exitCode: execStatus };
 }
 
 function unavailable(why: string): FleetError {
-  return new FleetError(`Cannot run the self-test: systemd refuses it: ${why}`, {
+  return new FleetError(`Cannot run the self-test under systemd: ${why}`, {
     code: "E_PROBE_UNAVAILABLE",
     retry: "transient",
     failureClass: "environment",

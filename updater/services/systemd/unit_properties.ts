@@ -1,5 +1,5 @@
 /**
- * What `systemctl show` says of a unit, and `systemctl is-system-running` of the system.
+ * Decodes the state of a unit from `systemctl show`, and the exit codes that systemd reserves.
  *
  * @module
  */
@@ -20,21 +20,19 @@ export const UNIT_PROPERTIES = [
   "ConditionResult",
 ] as const;
 
-/** States of a unit that the updater tells apart. */
-export type ActiveState = "active" | "activating" | "deactivating" | "inactive" | "failed";
+type ActiveState = "active" | "activating" | "deactivating" | "inactive" | "failed";
 
-/** How a process ended, as waitid(2) has it. */
-export type ExecCode = "none" | "exited" | "killed" | "dumped";
+/** How a process ended, according to waitid(2). */
+type ExecCode = "none" | "exited" | "killed" | "dumped";
 
-/** What is known of a unit. */
 export interface UnitProperties {
   readonly active: ActiveState;
   readonly sub: string;
-  /** systemd's word for the last end: `success`, `exit-code`, `timeout`, … */
+  /** How the last run ended: `success`, `exit-code`, `timeout` and so on. */
   readonly result: string;
   /** 0 when there is none. */
   readonly mainPid: number;
-  /** The main process of the last start, also when it has ended; 0 when there was none. */
+  /** The main process of the last start, even if it has exited; 0 if there was none. */
   readonly execPid: number;
   readonly execCode: ExecCode;
   /** Exit code, or number of the signal. */
@@ -58,7 +56,7 @@ const ACTIVE_STATES: Readonly<Record<string, ActiveState>> = {
   activating: "activating",
   deactivating: "deactivating",
   inactive: "inactive",
-  // Its directories are being cleaned: nothing of it runs.
+  // Its directories are being cleaned, so it is not running.
   maintenance: "inactive",
   failed: "failed",
 };
@@ -69,12 +67,7 @@ function natural(text: string | undefined): number {
   return text !== undefined && /^[0-9]{1,10}$/.test(text) ? Number(text) : 0;
 }
 
-/**
- * Reads the output of `systemctl show`.
- *
- * @param output `NAME=value` lines in any order
- * @returns null when it is not about a unit
- */
+/** Decodes `NAME=value` lines in any order; null if they do not describe a unit. */
 export function decodeUnitProperties(output: string): UnitProperties | null {
   const values = new Map(
     output.split("\n").map((line) => {
@@ -100,13 +93,13 @@ export function decodeUnitProperties(output: string): UnitProperties | null {
   };
 }
 
-/** The program could not be executed: that is its own fault. */
+/** The binary could not be executed, which is the binary's fault (systemd.exec(5), Process Exit Codes). */
 export const EXIT_EXEC = 203;
 
 const EXIT_SETUP_MIN = 200;
 const EXIT_SETUP_MAX = 245;
 
-/** Whether systemd could not make what a process runs in, which would fail any program. */
+/** Whether systemd failed to set up the execution environment, which would fail any binary. */
 export function isSetupExit(exitCode: number): boolean {
   return exitCode >= EXIT_SETUP_MIN && exitCode <= EXIT_SETUP_MAX && exitCode !== EXIT_EXEC;
 }

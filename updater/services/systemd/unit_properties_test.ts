@@ -35,7 +35,7 @@ Deno.test("decodeUnitProperties() reads what systemctl shows, in any order", () 
   assertEquals(decodeUnitProperties(NEVER_READY.split("\n").reverse().join("\n")), expected);
 });
 
-Deno.test("decodeUnitProperties() takes the states that it does not know of for the nearest one", () => {
+Deno.test("decodeUnitProperties() maps rare states to the nearest common one", () => {
   const activeOf = (state: string) => decodeUnitProperties(`ActiveState=${state}`)?.active;
   assertEquals(["reloading", "refreshing", "maintenance", "failed"].map(activeOf), [
     "active",
