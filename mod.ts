@@ -1,10 +1,10 @@
 /**
- * What other tools need to speak with a Harmony fleet: the wire documents with their strict decoders, limits, bucket
- * keys and subjects, and the parts of the library that need nothing but the runtime. No package is reached from here.
+ * Everything other tools need to talk to a Harmony fleet: the wire documents and their strict decoders, limits, bucket
+ * keys and subjects, and the parts of the library that depend only on the runtime. Nothing here imports a package.
  *
  * `docs/wire.md` describes the same documents for other languages.
  *
- * @example Read an attempt, and name what is wrong with a bad one
+ * @example Decode an attempt, and see why an invalid one is rejected
  * ```ts
  * import { agentUpgradeAttempt, ATTEMPT_MAX_BYTES, canonicalDigest, decodeBytes, FleetError } from "./mod.ts";
  * import { assertEquals, assertThrows } from "@std/assert";
@@ -72,7 +72,7 @@ export {
   labels,
   reason,
   resourceName,
-  // The digest function has this name; here it is the text of a digest.
+  // Renamed because the hash function is also called sha256Hex.
   sha256Hex as sha256Text,
   shortText,
   uuid,

@@ -1,5 +1,6 @@
 /**
- * `AgentRelease`: a version of the agent that a part of the fleet should run (DESIGN 3).
+ * `AgentRelease`: an agent version that part of the fleet should run, its identities, and the checks made when it is
+ * applied.
  *
  * @module
  */
@@ -23,17 +24,17 @@ export const releaseArtifact = object({
 /** One artifact of a release. */
 export type ReleaseArtifact = Decoded<typeof releaseArtifact>;
 
-/** Decodes the spec of a release as it is written, without defaults and rules between its members. */
+/** Decodes a release's spec as written, without defaults or cross-field checks. */
 export const releaseSpecShape = object({
   version,
   artifacts: list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1),
-  /** Raised by `fleetctl release retry`: what was tried and failed may be tried again. Default 1. */
+  /** Incremented by `fleetctl release retry`, which lets failed devices try again. Default 1. */
   revision: optional(integer(1)),
   /** While true, no new attempt is written. Default false. */
   paused: optional(flag),
   allowedGroups,
   targetSelector,
-  /** The highest decides for a device; a tie writes nothing. Default 0. */
+  /** The highest priority wins on a device; on a tie nothing is written. Default 0. */
   priority: optional(integer(-RELEASE_PRIORITY_MAX, RELEASE_PRIORITY_MAX)),
 });
 
@@ -55,7 +56,7 @@ export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecSh
 
 /** Decodes the status of a release: counts and one bounded error, never a list of devices. */
 export const agentReleaseStatus = object({
-  /** Devices that the release decides for. */
+  /** Devices for which this is the desired release. */
   targets: integer(0),
   /** Targets that run its version. */
   current: integer(0),
@@ -82,23 +83,22 @@ export type AgentReleaseStatus = Decoded<typeof agentReleaseStatus>;
 /** A stored release. */
 export type AgentRelease = StoredResource<"AgentRelease", AgentReleaseSpec, AgentReleaseStatus>;
 
-/** What an identity is taken over. */
+/** The inputs of {@link releaseIdentity}. */
 export interface ReleaseIdentityInput extends Pick<AgentReleaseSpec, "version" | "revision"> {
   /** The artifact that matches the device. */
   readonly artifact: ReleaseArtifact;
 }
 
 /**
- * Identity of a release on a device: the canonical digest of its version, the artifact that matches the device, and
- * its revision. An identity that failed is not tried again on that device; a change of the selector, the groups, the
- * priority or another device's artifact leaves it as it is, `fleetctl release retry` (a higher revision) changes it
- * (DESIGN 3; `Fleet agent upgrades`, Intent).
+ * Identifies a release on a device: the canonical digest of its version, matching artifact and revision. A failed
+ * identity is not retried on that device. Changing the selector, groups, priority or another device's artifact keeps
+ * the identity; `fleetctl release retry` changes it by raising the revision.
  *
- * @param input The parts
+ * @param input Version, artifact and revision
  */
 export function releaseIdentity(input: ReleaseIdentityInput): string {
   const { arch, form, url, sha256, maxBytes } = input.artifact;
-  // Named one by one, so that a member that a later version adds does not change the identities that devices remember.
+  // Listed explicitly, so that a field added later does not change the identities that devices remember.
   return canonicalDigest({
     version: input.version,
     revision: input.revision,
@@ -106,30 +106,29 @@ export function releaseIdentity(input: ReleaseIdentityInput): string {
   });
 }
 
-/** What a candidate's identity is taken over. */
+/** The inputs of {@link candidateIdentity}. */
 export interface CandidateIdentityInput extends Pick<AgentReleaseSpec, "version" | "revision"> {
   /** SHA-256 of its bytes. */
   readonly sha256: string;
 }
 
 /**
- * Identity of a binary that a device has tried: the canonical digest of its version, its bytes and the release's revision.
- * A binary that was fetched and then failed is not tried again on that device, wherever it is fetched from next time: a
- * renewed signature in the URL changes {@link releaseIdentity} and leaves this one as it is.
+ * Identifies a binary that a device has tried: the canonical digest of its version, SHA-256 and the release's revision.
+ * A binary that was fetched and then failed is not retried from any URL: renewing a signed URL changes
+ * {@link releaseIdentity} but not this identity.
  *
- * @param input The parts
+ * @param input Version, SHA-256 and revision
  */
 export function candidateIdentity({ version, revision, sha256 }: CandidateIdentityInput): string {
   return canonicalDigest({ version, revision, sha256 });
 }
 
 /**
- * The artifact that a device takes, or undefined when the release has none for it (`NoArtifact`).
+ * The artifact for a device, or undefined when the release has none (`NoArtifact`).
  *
- * @param artifacts Artifacts of the release, at most one for each pair of architecture and form
+ * @param artifacts The release's artifacts, at most one per architecture and build type
  * @param arch Architecture that the device reports
- * @param form Form that the device reports; `source` matches nothing
- *
+ * @param form Build type that the device reports; `source` matches nothing
  * @example
  * ```ts
  * import { matchArtifact } from "./agent_release.ts";
@@ -149,10 +148,7 @@ export function matchArtifact(
   return artifacts.find((artifact) => artifact.arch === arch && artifact.form === form);
 }
 
-/**
- * Ports on which fetch() connects to no server, since they belong to other protocols (Fetch standard, "bad port"). Agents and
- * updaters cannot fetch from them.
- */
+/** Ports that fetch() refuses because they belong to other protocols (Fetch standard, "bad port"). */
 const BLOCKED_PORTS: ReadonlySet<number> = new Set(
   [
     [0, 1, 7, 9, 11, 13, 15, 17, 19, 20, 21, 22, 23, 25, 37, 42, 43, 53, 69, 77, 79, 87, 95, 101, 102, 103, 104, 109],
@@ -162,20 +158,14 @@ const BLOCKED_PORTS: ReadonlySet<number> = new Set(
   ].flat(),
 );
 
-/** A rule that is broken. */
 export interface ReleaseProblem {
   /** Dotted path of the field. */
   readonly field: string;
-  /** One line that begins with it. */
+  /** One line that starts with the field. */
   readonly message: string;
 }
 
-/**
- * What is wrong with the artifacts of a release, though its documents can be read.
- *
- * @param artifacts The artifacts
- * @param path Dotted path where they stand
- */
+/** Checks made when a release is applied. They are not part of the decoder, so that stored releases stay readable. */
 export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url">[], path: string): ReleaseProblem[] {
   return artifacts.flatMap(({ url }, index) => {
     const port = portOf(url);
@@ -185,7 +175,7 @@ export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url"
   });
 }
 
-/** The port that a URL names; undefined for the scheme's own. */
+/** Undefined for the scheme's default port. */
 function portOf(url: string): number | undefined {
   if (!url.startsWith("oci:")) {
     const { port } = new URL(url);

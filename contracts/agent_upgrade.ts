@@ -1,6 +1,6 @@
 /**
- * The upgrade of an agent's binary on the wire: the attempt that the operator writes, and the status that the device
- * answers with (`Fleet agent upgrades`, Trust boundary and Status). `docs/wire.md` describes both for other languages.
+ * The documents of an agent upgrade: the operator's attempt, the device's status, and the candidate's self-test report.
+ * `docs/wire.md` describes them for other languages.
  *
  * @module
  */
@@ -44,7 +44,7 @@ import {
 } from "./limits.ts";
 import { parseOciReference } from "./oci_reference.ts";
 
-/** Schema version of the documents of this file. */
+/** Schema version of the documents in this file. */
 export const AGENT_UPGRADE_SCHEMA = 1;
 
 function urlProblem(value: string): string | undefined {
@@ -61,7 +61,7 @@ function urlProblem(value: string): string | undefined {
     const reference = parseOciReference(value);
     return "problem" in reference ? reference.problem : undefined;
   }
-  // The parser also takes https:host, https:\\host and HTTPS://host; one spelling is enough for one digest.
+  // The parser also accepts https:host, https:\\host and HTTPS://host. Allowing one spelling keeps digests unique.
   const start = `${url.protocol}//`;
   if (!value.startsWith(start)) return `must begin with ${start}`;
   if (url.hostname === "" || value.startsWith("/", start.length)) return "names no host";
@@ -79,33 +79,33 @@ export const artifactUrl: Decoder<string> = text({
   check: urlProblem,
 });
 
-/** Decodes the bytes that an attempt fetches. */
+/** Decodes the artifact of an attempt. */
 export const attemptArtifact = object({
-  /** Where the bytes are. */
+  /** Where to download it. */
   url: artifactUrl,
-  /** Most bytes, at most the compiled ceiling of 100 MiB. */
+  /** Size limit in bytes, at most the built-in 100 MiB. */
   maxBytes: integer(1, ARTIFACT_MAX_BYTES),
-  /** The digest that decides. */
+  /** The expected digest. */
   sha256: sha256Hex,
 });
 
 /**
- * Decodes an upgrade attempt. It has no source version and no expiry. Its digest is taken over the whole document as
- * it came, members unknown here included (DESIGN 5, Journal).
+ * Decodes an upgrade attempt. It has no source version and no expiry. Its digest covers the whole document as received,
+ * including unknown members.
  */
 export const agentUpgradeAttempt = object({
   schema: integer(1),
   /** The attempt's UUID. */
   attemptId: uuid,
-  /** The one device that it is for. */
+  /** The target device. */
   deviceId,
   /** The version that the candidate must have compiled in. */
   targetVersion: version,
   /** The device's architecture. */
   arch: architecture,
-  /** The bytes. */
+  /** The binary to install. */
   artifact: attemptArtifact,
-  /** Digest of the release's version, artifact and revision (DESIGN 3), for the operator that reads it back. */
+  /** Digest of the release's version, artifact and revision, for the operator that reads it back. */
   releaseIdentity: optional(sha256Hex),
   /** Revision of the release, for the operator that reads it back. */
   releaseRevision: optional(integer(1)),
@@ -113,7 +113,7 @@ export const agentUpgradeAttempt = object({
 /** An upgrade attempt. */
 export type AgentUpgradeAttempt = Decoded<typeof agentUpgradeAttempt>;
 
-/** Public phases (`Fleet agent upgrades`, Status). */
+/** Public phases. */
 export const UPGRADE_PHASES = [
   "preparing",
   "stopping",
@@ -138,14 +138,14 @@ export function isTerminalPhase(phase: UpgradePhase): boolean {
   return TERMINAL_UPGRADE_PHASES.has(phase);
 }
 
-/** Decodes one timed change of phase. */
+/** Decodes one timestamped phase change. */
 export const phaseTransition = object({ phase: oneOf(UPGRADE_PHASES), at: instant, code: optional(reason) });
-/** One timed change of phase. */
+/** One timestamped phase change. */
 export type PhaseTransition = Decoded<typeof phaseTransition>;
 
 const postMortemLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 
-/** Decodes the members of a post-mortem, without the bound on the whole. */
+/** Decodes the members of a post-mortem, without the overall size limit. */
 export const postMortemShape = object({
   /** `probe`, or `start`. */
   stage: oneOfOr(["probe", "start"], "start"),
@@ -164,13 +164,13 @@ export const postMortemShape = object({
   unit: optional(shortText),
   invocationId: optional(shortText),
 });
-/** What is known about the end of a failed candidate. */
+/** Diagnostics of a failed candidate. */
 export type PostMortem = Decoded<typeof postMortemShape>;
 
-/** Decodes what is known about the end of a failed candidate (DESIGN 5); at most 8 KiB as JSON. */
+/** Decodes the diagnostics of a failed candidate; at most 8 KiB as JSON. */
 export const postMortem: Decoder<PostMortem> = boundedJson(postMortemShape, POST_MORTEM_MAX_BYTES);
 
-/** Decodes the members of a status, without the rules between them. */
+/** Decodes the members of a status, without cross-field checks. */
 export const agentUpgradeStatusShape = object({
   schema: integer(1),
   /** The attempt's UUID; an intent rejected without a valid one has `rejectedRevision` instead. */
@@ -196,7 +196,7 @@ export const agentUpgradeStatusShape = object({
   drainMs: optional(integer(0)),
   bootId: optional(shortText),
   invocationId: optional(shortText),
-  /** The systemd unit in whose journal the details stand. */
+  /** The systemd unit whose journal has the details. */
   journalUnit: optional(shortText),
   transitions: list(phaseTransition, TRANSITIONS_MAX),
   postMortem: optional(postMortem),
@@ -212,10 +212,10 @@ export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgr
   return status;
 });
 
-/** Results of one check. A check after a failed one that it needs is `skipped`. */
+/** Results of a self-test check. A check that depends on a failed one is `skipped`. */
 export const CHECK_RESULTS = ["ok", "failed", "skipped"] as const;
 
-/** Decodes one check of the report. */
+/** Decodes one self-test check. */
 export const selfTestCheck = object({
   name: shortText,
   result: oneOfOr(CHECK_RESULTS, "skipped"),
@@ -225,10 +225,10 @@ export const selfTestCheck = object({
   failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
   durationMs: integer(0),
 });
-/** One check of the report. */
+/** One self-test check. */
 export type SelfTestCheck = Decoded<typeof selfTestCheck>;
 
-/** Decodes the report. */
+/** Decodes the JSON document that `fleet-agent --self-test` prints on standard output. */
 export const selfTestReport = object({
   schema: integer(1),
   version,
@@ -237,5 +237,5 @@ export const selfTestReport = object({
   passed: flag,
   checks: list(selfTestCheck, PROBE_CHECKS_MAX, 1),
 });
-/** The report. */
+/** The report of `fleet-agent --self-test`. */
 export type SelfTestReport = Decoded<typeof selfTestReport>;

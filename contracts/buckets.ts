@@ -1,5 +1,5 @@
 /**
- * The JetStream key-value buckets, and the one place where their keys are made (DESIGN 4).
+ * The JetStream key-value buckets and their keys.
  *
  * @module
  */
@@ -44,9 +44,9 @@ export const BUCKETS = {
   systemUpgradeStatus: "system-upgrade-status",
   /** Frozen plans of runs; no device may read or write them. */
   taskPlan: "task-plan",
-  /** What stays of ended runs, likewise. */
+  /** Records of ended runs; no device may read or write them. */
   taskHistory: "task-history",
-  /** Groups of devices, from a system that decides on them; no device may read or write it. */
+  /** Device groups from an external identity system; no device may read or write them. */
   deviceGroups: "device-groups",
   /** Resources of the embedded store. */
   resources: "fleet-resources",
@@ -54,19 +54,19 @@ export const BUCKETS = {
 /** A bucket's name. */
 export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
 
-/** How a bucket is made. Every bucket keeps one value per key. */
+/** A bucket's configuration. Every bucket keeps one value per key. */
 export interface BucketSpec {
   /** The bucket. */
   readonly name: BucketName;
   /** Where the server keeps it. */
   readonly storage: "file" | "memory";
-  /** The server's bound on one value: the largest document, and the headers that come with it. */
+  /** The server's size limit for one value: the largest document plus its headers. */
   readonly maxValueBytes: number;
   /** Bytes that one device may need on average, header and index included; `max_bytes` is this times the fleet size. */
   readonly bytesPerDevice: number;
-  /** Bytes that the bucket gets whatever the fleet size. */
+  /** Bytes added regardless of the fleet size. */
   readonly baseBytes: number;
-  /** Age at which a value goes by itself, in s; absent where it never does. */
+  /** Age at which a value expires, in s; absent for never. */
   readonly maxAgeS?: number;
 }
 
@@ -94,7 +94,7 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   spec(BUCKETS.desiredState, "file", DESIRED_STATE_MAX_BYTES),
   spec(BUCKETS.deploymentStatus, "file", DEPLOYMENT_STATUS_MAX_BYTES, DEPLOYMENT_STATUS_AVERAGE_BYTES),
   spec(BUCKETS.deviceInfo, "file", DEVICE_DOCUMENT_MAX_BYTES),
-  // Memory: a heartbeat is worth nothing after a restart of the broker, and must not wear its disk.
+  // In memory: heartbeats are useless after a broker restart, and would wear out its disk.
   spec(BUCKETS.deviceHeartbeat, "memory", DEVICE_DOCUMENT_MAX_BYTES),
   spec(BUCKETS.upgradeIntent, "file", ATTEMPT_MAX_BYTES),
   spec(BUCKETS.upgradeStatus, "file", STATUS_MAX_BYTES),
@@ -108,7 +108,7 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   ),
   aged(spec(BUCKETS.taskPlan, "file", TASK_PLAN_MAX_BYTES, TASK_PLAN_DEVICE_BYTES), TASK_PLAN_MAX_AGE_S),
   aged(spec(BUCKETS.taskHistory, "file", TASK_HISTORY_MAX_BYTES, TASK_HISTORY_DEVICE_BYTES), TASK_HISTORY_MAX_AGE_S),
-  // Made whether or not an operator reads it: it is filled before an operator is told to.
+  // Always created, so that it can be filled before an operator is configured to use it.
   spec(BUCKETS.deviceGroups, "file", DEVICE_GROUPS_MAX_BYTES, DEVICE_GROUPS_AVERAGE_BYTES),
   spec(BUCKETS.resources, "file", RESOURCE_MAX_BYTES, RESOURCE_AVERAGE_BYTES),
 ];
@@ -124,7 +124,7 @@ export function bucketMaxBytes(bucket: BucketSpec, fleetSize: number): number {
 }
 
 /**
- * Bytes of the largest document of a bucket: the server's bound on a value, less the room for headers.
+ * Maximum size of a document in a bucket, in bytes: the server's limit for a value, minus room for headers.
  *
  * @param name The bucket
  */
@@ -134,7 +134,7 @@ export function documentMaxBytes(name: BucketName): number {
 }
 
 /**
- * Key of a document of which a device has one per bucket: info, heartbeat, intent, status, groups.
+ * Key in the buckets that hold one document per device: info, heartbeat, intent, status and groups.
  *
  * @param deviceId A validated device id
  */
@@ -143,7 +143,7 @@ export function deviceKey(deviceId: string): string {
 }
 
 /**
- * Key filter of everything that a device has in `desired-state`.
+ * Key filter for all of a device's entries in `desired-state`.
  *
  * @param deviceId A validated device id
  */
@@ -171,7 +171,7 @@ export function desiredEntryKey(deviceId: string, deploymentId: string): string 
 }
 
 /**
- * Key filter of everything that a device has in `deployment-status`.
+ * Key filter for all of a device's entries in `deployment-status`.
  *
  * @param deviceId A validated device id
  */
@@ -190,7 +190,7 @@ export function deploymentStatusKey(deviceId: string, deploymentId: string): str
 }
 
 /**
- * Key filter of everything that a device has in `system-upgrade-intent` or `system-upgrade-status`.
+ * Key filter for all of a device's entries in `system-upgrade-intent` or `system-upgrade-status`.
  *
  * @param deviceId A validated device id
  */
@@ -209,7 +209,7 @@ export function systemUpgradeKey(deviceId: string, runId: string): string {
 }
 
 /**
- * Key filter of what all devices have of one run in the same two buckets.
+ * Key filter for all of a run's entries in `system-upgrade-intent` or `system-upgrade-status`.
  *
  * @param runId UID of the run
  */
@@ -218,7 +218,7 @@ export function runFilter(runId: string): string {
 }
 
 /**
- * The two parts of such a key; null when it is none.
+ * Splits a key into device and run; null when it does not have exactly two tokens.
  *
  * @param key A key of `system-upgrade-intent` or `system-upgrade-status`
  */
@@ -241,7 +241,7 @@ export function runKey(runId: string): string {
  *
  * @param runId UID of the run
  * @param nonce Nonce of the planner
- * @param index Counts from 0
+ * @param index Zero-based
  */
 export function planChunkKey(runId: string, nonce: string, index: number): string {
   return `${runId}.${nonce}.${index}`;
@@ -251,8 +251,8 @@ export function planChunkKey(runId: string, nonce: string, index: number): strin
  * Key of a list of left out devices in `task-plan`.
  *
  * @param runId UID of the run
- * @param nonce Nonce of the planner; null for the first list of a run that has failed while it was planned: there is no
- *   manifest that tells the nonce
+ * @param nonce Nonce of the planner; null for the first list of a run that failed during planning, which has no
+ *   manifest to record the nonce
  * @param index Counts from 0
  */
 export function leftOutKey(runId: string, nonce: string | null, index: number): string {

@@ -1,13 +1,12 @@
 /**
- * Canonical JSON (RFC 8785): one text for one value, whatever order or spacing it came in, so that a digest over it
- * binds the content.
+ * Canonical JSON (RFC 8785): equal values get the same text regardless of order and spacing, and so the same digest.
  *
  * @module
  */
 import { FleetError } from "./errors.ts";
 import { JSON_DEPTH_MAX } from "./limits.ts";
 
-/** Where the writer stands: names and indexes from the document's root. */
+/** The current position, as names and indexes from the document's root. */
 type Trail = (string | number)[];
 
 function canonicalError(trail: Trail, problem: string): FleetError {

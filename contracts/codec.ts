@@ -1,9 +1,9 @@
 /**
- * Strict and bounded decoding of JSON documents from outside.
+ * Strict, size-limited decoding of untrusted JSON.
  *
- * A decoder takes a parsed value and the path where it stands, and returns a typed value or throws one
- * {@link FleetError} with code `E_DECODE` that names the field, the problem and the limit. Unknown members of an object
- * are ignored, so that an older reader takes a newer writer's document (issue 3).
+ * A decoder takes a parsed value and its path. It returns a typed value, or throws a {@link FleetError} with code
+ * `E_DECODE` that names the field, the problem and the limit. Unknown members are ignored, so that an older reader
+ * accepts a newer writer's document.
  *
  * @module
  */
@@ -15,14 +15,14 @@ export type Decoder<T> = (value: unknown, path: string) => T;
 
 const STRUCTURE = Symbol("structure");
 
-/** Which documents a decoder takes, for readers that must know what is unknown to it. */
+/** The shape that a decoder accepts, used to find unknown members. */
 export type Structure =
   | { readonly kind: "object"; readonly members: Readonly<Record<string, Decoder<unknown>>> }
   | { readonly kind: "list"; readonly item: Decoder<unknown> }
   | { readonly kind: "map"; readonly item: Decoder<unknown> };
 
 /**
- * The structure of the documents that a decoder takes; undefined for scalars and for decoders made by hand.
+ * The shape that a decoder accepts; undefined for scalars and custom decoders.
  *
  * @param decoder Any decoder
  */
@@ -45,7 +45,7 @@ export function refined<T, U>(decoder: Decoder<T>, refine: (value: T, path: stri
 }
 
 /**
- * Bounds a document by its size as JSON, where the bounds of its members allow more in sum than there is room for.
+ * Limits a document's size as JSON, for documents whose members' limits add up to more than fits.
  *
  * @param decoder Decodes the document
  * @param maxBytes Most bytes of UTF-8
@@ -61,13 +61,13 @@ export function boundedJson<T>(decoder: Decoder<T>, maxBytes: number): Decoder<T
 /** The type that a decoder returns. */
 export type Decoded<D> = D extends Decoder<infer T> ? T : never;
 
-/** A named string format with the most characters it may have. */
+/** A named string format and its length limits. */
 export interface StringFormat {
   /** What the text is, for error messages: "a device id". */
   readonly what: string;
-  /** Most characters (UTF-16 code units). */
+  /** Maximum number of characters (UTF-16 code units). */
   readonly maxChars: number;
-  /** Fewest characters. Default 1. */
+  /** Minimum number of characters. Default 1. */
   readonly minChars?: number;
   /** What the whole text must match. */
   readonly pattern?: RegExp;
@@ -76,7 +76,7 @@ export interface StringFormat {
 }
 
 /**
- * The error of a document that breaks its contract.
+ * Creates the `E_DECODE` error for an invalid field.
  *
  * @param path Dotted path of the field
  * @param problem What is wrong with its value, and the limit
@@ -92,7 +92,7 @@ function typeName(value: unknown): string {
 }
 
 /**
- * Whether a decoder takes a value.
+ * Whether a decoder accepts a value.
  *
  * @param decoder The decoder
  * @param value The value
@@ -117,7 +117,7 @@ export function text(format: StringFormat): Decoder<string> {
     if (typeof value !== "string") throw decodeError(path, `must be ${what}, not ${typeName(value)}`);
     if (value.length > maxChars) throw decodeError(path, `has ${value.length} characters, at most ${maxChars}`);
     if (value.length < minChars) throw decodeError(path, `must be ${what} of at least ${minChars} characters`);
-    // Canonical JSON cannot express one, so that no digest could bind the document (RFC 8785).
+    // Canonical JSON (RFC 8785) cannot express a lone surrogate, so the document would have no digest.
     if (!value.isWellFormed()) throw decodeError(path, "contains a lone surrogate");
     if (pattern !== undefined && !pattern.test(value)) throw decodeError(path, `is not ${what}`);
     const problem = check?.(value);
@@ -130,7 +130,7 @@ export function text(format: StringFormat): Decoder<string> {
  * Decodes a safe integer within a range, both ends included.
  *
  * @param min Smallest value
- * @param max Largest value. Default the largest safe integer
+ * @param max Largest value. Defaults to the largest safe integer
  */
 export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Decoder<number> {
   return (value, path) => {
@@ -167,11 +167,11 @@ export function oneOf<const T extends string | number>(values: readonly T[]): De
 }
 
 /**
- * Decodes one of a list of strings that newer writers may add to: any other one is read as `otherwise`. For words that
- * tell people something and decide nothing, so that none of them makes a whole document unreadable.
+ * Decodes one of an open list of strings; unknown ones become `otherwise`. Use it for purely informational values, so
+ * that a newer writer cannot make a whole document unreadable.
  *
  * @param values The list
- * @param otherwise What a string that is not in it is read as
+ * @param otherwise The fallback for unknown strings
  */
 export function oneOfOr<const T extends string>(values: readonly T[], otherwise: NoInfer<T>): Decoder<T> {
   const known = oneOf(values);
@@ -182,8 +182,8 @@ export function oneOfOr<const T extends string>(values: readonly T[], otherwise:
  * Decodes a list of at most `maxItems` items.
  *
  * @param item Decoder of one item
- * @param maxItems Most items
- * @param minItems Fewest items. Default 0
+ * @param maxItems Maximum number of items
+ * @param minItems Minimum number of items. Default 0
  */
 export function list<T>(item: Decoder<T>, maxItems: number, minItems = 0): Decoder<T[]> {
   const decoder: Decoder<T[]> = (value, path) => {
@@ -200,7 +200,7 @@ function memberPath(path: string, name: string): string {
   return path === "" ? name : `${path}.${name}`;
 }
 
-/** Path of a member whose name is data: what could break a log line is escaped, what is too long is cut. */
+/** Path of a member whose name is untrusted: escaped and truncated so that it is safe to log. */
 function dataPath(path: string, name: string): string {
   const shown = name.slice(0, 64);
   return memberPath(path, /^[\w./:-]+$/.test(shown) ? shown : JSON.stringify(shown));
@@ -218,7 +218,7 @@ function members(value: unknown, path: string): Record<string, unknown> {
  *
  * @param key Decoder of a key
  * @param item Decoder of a value
- * @param maxItems Most members
+ * @param maxItems Maximum number of members
  */
 export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number): Decoder<Record<string, T>> {
   const decoder: Decoder<Record<string, T>> = (value, path) => {
@@ -236,7 +236,7 @@ export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number)
 /** Marks the decoder of a member that may be absent. */
 export const OPTIONAL: unique symbol = Symbol("optional");
 
-/** A decoder that {@link object} lets be absent. */
+/** The decoder of an optional member of an {@link object}. */
 export interface OptionalDecoder<T> extends Decoder<T> {
   /** The mark. */
   readonly [OPTIONAL]: true;
@@ -307,19 +307,19 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
 
 /** Bounds of {@link parseJson}. */
 export interface ParseBounds {
-  /** Most bytes of UTF-8. */
+  /** Maximum size in UTF-8 bytes. */
   readonly maxBytes: number;
-  /** Most nesting of lists and objects. Default {@link JSON_DEPTH_MAX}. */
+  /** Maximum nesting of lists and objects. Default {@link JSON_DEPTH_MAX}. */
   readonly maxDepth?: number;
 }
 
 /**
- * Parses JSON bytes after checking their size and nesting, so that no input costs more than its bound.
+ * Parses JSON bytes after checking their size and nesting, which limits what any input can cost.
  *
  * @param bytes UTF-8
  * @param bounds Size and nesting
- * @throws {FleetError} `E_DECODE` when a bound is passed, the bytes are not UTF-8, the text is not JSON, or a name or text
- * in it has a lone surrogate
+ * @throws {FleetError} `E_DECODE` when a limit is exceeded, the bytes are not UTF-8 or not JSON, or a name or string
+ *   contains a lone surrogate
  */
 export function parseJson(bytes: Uint8Array, bounds: ParseBounds): unknown {
   const { maxBytes, maxDepth = JSON_DEPTH_MAX } = bounds;
@@ -337,19 +337,19 @@ export function parseJson(bytes: Uint8Array, bounds: ParseBounds): unknown {
   } catch {
     throw decodeError("", "is not JSON");
   }
-  // The bytes are UTF-8, so that only an escape can bring one in.
+  // In valid UTF-8, only an escape can produce a lone surrogate.
   if (source.includes("\\u") && !isWellFormed(value)) throw decodeError("", "contains a lone surrogate");
   return value;
 }
 
-/** Whether every name and text can be written in Unicode, and thus have a digest (RFC 8785). */
+/** Whether every name and string is valid Unicode, as a digest requires (RFC 8785). */
 function isWellFormed(value: unknown): boolean {
   if (typeof value === "string") return value.isWellFormed();
   if (typeof value !== "object" || value === null) return true;
   return Object.entries(value).every(([name, entry]) => name.isWellFormed() && isWellFormed(entry));
 }
 
-/** Looks at brackets outside of strings only; a text that is not JSON fails in the parser after it. */
+/** Only counts brackets outside strings. Invalid JSON is left for the parser to reject. */
 function nestingExceeds(source: string, maxDepth: number): boolean {
   let depth = 0;
   let quoted = false;
@@ -371,7 +371,7 @@ function nestingExceeds(source: string, maxDepth: number): boolean {
  *
  * @param decoder The document's decoder
  * @param bytes UTF-8
- * @param maxBytes Most bytes
+ * @param maxBytes Maximum size in bytes
  * @throws {FleetError} `E_DECODE` as {@link parseJson} and the decoder do
  */
 export function decodeBytes<T>(decoder: Decoder<T>, bytes: Uint8Array, maxBytes: number): T {

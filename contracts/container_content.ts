@@ -1,6 +1,6 @@
 /**
- * What a container is made from, with every default filled in: the one answer to whether a change of a deployment makes
- * containers anew, for the agent that does it and for the preview that announces it.
+ * A container's configuration with all defaults filled in. The agent and the preview both use it to decide whether a
+ * change recreates a container.
  *
  * @module
  */
@@ -13,7 +13,6 @@ import {
 } from "./limits.ts";
 import type { PodmanV0, RestartPolicy, WorkloadContainer } from "./podman_workload.ts";
 
-/** A volume of a container. */
 export interface ContentVolume {
   readonly type: "bind" | "named";
   readonly source: string;
@@ -21,7 +20,6 @@ export interface ContentVolume {
   readonly readOnly: boolean;
 }
 
-/** A published port. */
 export interface ContentPort {
   readonly containerPort: number;
   readonly hostPort: number;
@@ -30,7 +28,6 @@ export interface ContentPort {
   readonly hostIp: string;
 }
 
-/** A health check. */
 export interface ContentHealthCheck {
   readonly command: readonly string[];
   readonly intervalS: number;
@@ -39,14 +36,13 @@ export interface ContentHealthCheck {
   readonly startPeriodS: number;
 }
 
-/** A secret of the device. */
 export interface ContentSecret {
   readonly name: string;
-  /** The environment variable that has it; empty for a file. */
+  /** The environment variable that receives it; empty for a file. */
   readonly env: string;
 }
 
-/** What a container is made from. Members that are absent are the image's or the engine's own. */
+/** Absent members are left to the image or to Podman. */
 export interface ContainerContent {
   readonly image: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -66,11 +62,8 @@ export interface ContainerContent {
 }
 
 /**
- * What a container is made from. Its name and the policy of pulls are no part of it: they say which one it is, and how it is
- * made. The canonical JSON of the result stands as a digest on every container of the fleet, so that what it is for a given
- * container never changes.
- *
- * @param container A container of a deployment
+ * Excludes the name and the pull policy, which do not affect what runs. Every container in the fleet is labelled with
+ * the digest of this result, so the result for a given container must never change.
  */
 export function containerContent(container: WorkloadContainer): ContainerContent {
   const { command, entrypoint, image, networkMode, user } = container;
@@ -100,7 +93,7 @@ export function containerContent(container: WorkloadContainer): ContainerContent
   };
 }
 
-/** What agents know from schema 2 of an entry on. Where nothing of it is said, there is no trace of it in a digest. */
+/** The members added in entry schema 2. When unused they are omitted, which keeps older digests valid. */
 function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContainer): Partial<ContainerContent> {
   return {
     ...limits,
@@ -117,21 +110,12 @@ function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContai
   };
 }
 
-/**
- * Whether a workload says something that agents of schema 1 would ignore: they must not run its containers without it.
- *
- * @param workload The workload
- */
+/** Whether a workload uses members that a schema 1 agent would ignore. Such an agent must not run it. */
 export function needsLaterAgent({ containers }: PodmanV0): boolean {
   return containers.some((container) => Object.keys(laterContent(container)).length > 0);
 }
 
-/**
- * Whether two workloads are made of the same containers, so that a device that runs the one has nothing to do for the other.
- *
- * @param a A workload
- * @param b Another
- */
+/** Whether a device that runs one workload needs no change to run the other. */
 export function sameContainers(a: PodmanV0, b: PodmanV0): boolean {
   return a === b || contentsText(a) === contentsText(b);
 }

@@ -1,6 +1,6 @@
 /**
- * Finds everything that is wrong with a document, not only the first thing: a person who edits a file wants one list
- * (issue 3: every error named).
+ * Finds every problem in a document, so that a person editing a file gets one complete list. That includes unknown
+ * members: programs ignore them, but in a handwritten file they are usually typos.
  *
  * @module
  */
@@ -12,8 +12,7 @@ import { type FleetError, isFleetError } from "./errors.ts";
  *
  * @param decoder The decoder of the value
  * @param value A parsed value
- * @param path Dotted path where it stands. Default the document itself
- *
+ * @param path Dotted path of the value. Defaults to the document itself
  * @example
  * ```ts
  * import { integer, object } from "./codec.ts";
@@ -38,7 +37,7 @@ export function decodeProblems(decoder: Decoder<unknown>, value: unknown, path =
  *
  * @param decoder The decoder of the value
  * @param value A parsed value
- * @param path Dotted path where it stands. Default the document itself
+ * @param path Dotted path of the value. Defaults to the document itself
  */
 export function unknownProblems(decoder: Decoder<unknown>, value: unknown, path = ""): FleetError[] {
   return unknownMembers(decoder, value, path).map((member) =>
@@ -61,11 +60,11 @@ function problemOf(decoder: Decoder<unknown>, value: unknown, path: string): Fle
  *
  * @param decoder The decoder of the value
  * @param value A parsed value
- * @param path Dotted path where it stands
+ * @param path Dotted path of the value
  */
 export function knownProblems(decoder: Decoder<unknown>, value: unknown, path: string): FleetError[] {
   const whole = problemOf(decoder, value, path);
-  // The decoder has named the first problem; the parts are looked at to name the others too.
+  // The decoder stops at the first problem, so descend into the parts to find the rest.
   if (whole.length === 0) return [];
   const parts = partProblems(decoder, value, path);
   return parts.length > 0 ? parts : whole;
@@ -104,8 +103,8 @@ export interface UnknownMember {
  * Lists the members of a value that its decoder ignores, in document order.
  *
  * @param decoder The decoder of the value
- * @param value A parsed value that the decoder accepts or rejects; where its type is wrong, nothing is looked at
- * @param path Dotted path where the value stands. Default the document itself
+ * @param value A parsed value, valid or not; parts of the wrong type are skipped
+ * @param path Dotted path of the value. Defaults to the document itself
  */
 export function unknownMembers(decoder: Decoder<unknown>, value: unknown, path = ""): UnknownMember[] {
   const structure = structureOf(decoder);

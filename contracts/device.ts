@@ -1,5 +1,5 @@
 /**
- * What a device says of itself in NATS: device info (who it is, what it can do) and heartbeats (that it lives).
+ * Per-device documents in NATS: the info and heartbeats that a device publishes, and the groups assigned to it.
  *
  * @module
  */
@@ -32,7 +32,7 @@ import {
 import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
 
-/** Schema version of the documents of this file. */
+/** Schema version of the documents in this file. */
 export const DEVICE_SCHEMA = 1;
 
 /** Capability of an updater that fetches `https` artifacts. */
@@ -42,56 +42,56 @@ export const CAPABILITY_OCI = "oci";
 
 const capabilities = list(shortText, CAPABILITIES_MAX);
 
-/** Decodes what an agent does with deployments. */
+/** Decodes an agent's support for deployments. */
 export const workloadSupport = object({
-  /** Whether its configuration enables Podman: without it, the device runs no containers of deployments. */
+  /** Whether Podman is enabled in its configuration. If not, the device runs no deployments. */
   enabled: flag,
   /** Newest schema version of a desired-state entry that it understands. */
   schema: integer(1),
 });
-/** What an agent does with deployments. */
+/** An agent's support for deployments. */
 export type WorkloadSupport = Decoded<typeof workloadSupport>;
 
-/** Decodes a device info. It is published at each start before READY, and again when what it says changes. */
+/** Decodes device info, which is published at each start before READY and whenever it changes. */
 export const deviceInfo = object({
   schema: integer(1),
   deviceId,
   agentVersion: version,
-  /** `source` runs from a work tree and takes no upgrade. */
+  /** The build type. `source` runs from a work tree and cannot be upgraded. */
   form: oneOf(["compiled", "script", "source"]),
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
   /** Version and capabilities of the updater; absent while it cannot be reached. */
   updater: optional(object({ version, capabilities })),
-  /** Absent where the agent is older than this member: whether it runs containers is then not known. */
+  /** Absent for older agents, whose support is unknown. */
   workloads: optional(workloadSupport),
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   binarySha256: optional(sha256Hex),
-  /** Where the start of the agent stands; `ready` after READY. */
+  /** The agent's current startup step; `ready` after READY. */
   step: oneOf(READINESS_STEPS),
-  /** What blocks that step, if it waits. */
+  /** What is blocking that step, if anything. */
   blocked: optional(detail),
   bootId: shortText,
   startedAt: instant,
   updatedAt: instant,
 });
-/** A device info. */
+/** A device's identity, versions and capabilities. */
 export type DeviceInfo = Decoded<typeof deviceInfo>;
 
-/** Decodes a deferred intent: which, why, since when (DESIGN 6, Intent). */
+/** Decodes a deferred intent: which, why, since when. */
 export const deferredIntent = object({ attemptId: uuid, reason, since: instant });
 /** A deferred intent. */
 export type DeferredIntent = Decoded<typeof deferredIntent>;
 
 const pathName = text({ what: "a mount point", maxChars: MOUNT_PATH_MAX_CHARS, pattern: /^\/[\w./-]*$/ });
 
-/** Decodes a heartbeat. Its time of receipt at the broker is what counts; `at` is diagnostic (DESIGN 3). */
+/** Decodes a heartbeat. Its time of receipt at the broker is what counts; `at` is diagnostic. */
 export const heartbeat = object({
   schema: integer(1),
   deviceId,
   agentVersion: version,
   bootId: shortText,
-  /** Counts from 1 within one life of the process. */
+  /** Starts at 1 with each agent process. */
   sequence: integer(1),
   at: instant,
   uptimeMs: integer(0),
@@ -102,7 +102,7 @@ export const heartbeat = object({
     binariesBytes: optional(integer(0)),
     /** Device clock minus server clock, in ms; absent until it could be measured. */
     clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER)),
-    /** Starts of the agent under the present boot, this one included, where the service manager tells. */
+    /** Agent starts since boot, including this one, if the service manager reports them. */
     restarts: optional(integer(0)),
     /** Earliest expiry among the credentials and certificates that the agent has seen. */
     credentialsExpireAt: optional(instant),
@@ -111,29 +111,29 @@ export const heartbeat = object({
     /** Whether the agent's password or token goes to NATS over the network without encryption. */
     loginInClear: optional(flag),
   }),
-  /** The intent that waits, if one does. */
+  /** The deferred intent, if any. */
   deferred: optional(deferredIntent),
-  /** What keeps the agent from its work, if anything does. */
+  /** What is blocking the agent, if anything. */
   blocked: optional(detail),
 });
 /** A heartbeat. */
 export type Heartbeat = Decoded<typeof heartbeat>;
 
-/** Newest schema of the document. */
+/** Newest schema version of {@link deviceGroups}. */
 export const DEVICE_GROUPS_SCHEMA = 1;
 
-/** Decodes the groups of a device. */
+/** Decodes a device's entry in `device-groups`, written by an identity system or an administrator. */
 export const deviceGroups = object({
   schema: integer(1, DEVICE_GROUPS_SCHEMA),
-  /** Groups that authorize the device; none authorizes it nowhere. */
+  /** Groups that authorize the device; an empty list authorizes nothing. */
   groups,
 });
 /** The groups of a device. */
 export type DeviceGroups = Decoded<typeof deviceGroups>;
 
 /**
- * Reads the groups of a device. It is strict, unlike what devices and the operator write to one another: a member that is
- * not understood may be a condition, and what is authorized under a condition must not be authorized without it.
+ * Reads a device's groups. Unlike other wire documents, this one rejects unknown members: such a member could be a
+ * restriction, and ignoring it would grant too much.
  *
  * @param bytes The document, at most {@link DEVICE_GROUPS_MAX_BYTES}
  * @throws {FleetError} `E_DECODE` naming the first problem

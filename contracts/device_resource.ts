@@ -1,5 +1,5 @@
 /**
- * `Device`: one device of the fleet as people see it. Created by its first device info, without groups (DESIGN 3).
+ * `Device`: the resource for one device. The operator creates it, without groups, from the first device info.
  *
  * @module
  */
@@ -23,20 +23,20 @@ import { CAPABILITIES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX, TIED_RELEASES
 import { READINESS_STEPS } from "./readiness.ts";
 import { conditions, type StoredResource } from "./resource.ts";
 
-/** Label that always equals the device's id (DESIGN 3). */
+/** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
 /** Decodes the spec of a device. */
 export const deviceSpec = object({
   /** Groups that authorize it. */
   groups,
-  /** When a person said that one machine has this id: `fleetctl device confirm`. */
+  /** When `fleetctl device confirm` declared that only one machine has this id. */
   confirmedAt: optional(instant),
 });
 /** The spec of a device. */
 export type DeviceSpec = Decoded<typeof deviceSpec>;
 
-/** Liveness of a device, from the broker's receive times only; `Unknown` until a heartbeat could have come. */
+/** A device's liveness, based only on the broker's receive times; `Unknown` until a heartbeat is due. */
 export const LIVENESS = ["Online", "Stale", "Lost", "Unknown"] as const;
 /** One of {@link LIVENESS}. */
 export type Liveness = (typeof LIVENESS)[number];
@@ -66,11 +66,11 @@ export const deviceStatus = object({
   os: optional(object({ name: shortText, version: shortText, kernel: shortText })),
   updaterVersion: optional(version),
   capabilities: optional(list(shortText, CAPABILITIES_MAX)),
-  /** As the device info says it. */
+  /** Copied from the device info. */
   workloads: optional(workloadSupport),
   /** SHA-256 of the binary that its agent runs. */
   binarySha256: optional(sha256Hex),
-  /** Where the start of the agent stands, when it is not `ready`. */
+  /** The agent's startup step, unless it is `ready`. */
   step: optional(oneOf(READINESS_STEPS)),
   blocked: optional(detail),
   liveness: oneOf(LIVENESS),
@@ -78,20 +78,20 @@ export const deviceStatus = object({
   upgrade: optional(deviceUpgrade),
   /** Whether the device refuses every attempt until root repairs it. */
   quarantined: flag,
-  /** Release that decides for the device now. */
+  /** The release that the device should run. */
   desiredRelease: optional(resourceName),
-  /** Where the device stands with it, or why no release decides. */
+  /** The device's progress towards that release, or why there is none. */
   desiredReason: optional(reason),
-  /** Releases of equal priority that keep one another from deciding, in order of name. */
+  /** Releases tied for the highest priority, sorted by name. */
   tiedReleases: optional(list(resourceName, TIED_RELEASES_MAX, 2)),
-  /** Release identities that failed last, newest last. */
+  /** The most recently failed release identities, newest last. */
   failedIdentities: list(sha256Hex, FAILED_IDENTITIES_MAX),
   /**
-   * What is not tried again while a release has it, newest last: the candidate's identity of what was fetched and failed, the
-   * release's identity of what could not be fetched.
+   * Identities that are not retried while a release still has them, newest last: the candidate identity of a binary
+   * that failed, or the release identity of a failed download.
    */
   notRetried: optional(list(sha256Hex, NOT_RETRIED_MAX)),
-  /** Since when two machines are reporting as this device, until a person confirms one. */
+  /** When two machines were first seen using this id. Cleared when a person confirms one. */
   sharedIdSince: optional(instant),
   conditions: optional(conditions),
   observedGeneration: optional(integer(0)),

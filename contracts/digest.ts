@@ -1,6 +1,6 @@
 /**
- * Digests of documents. The one file of the contracts that reaches a `node:` module: SHA-256 is synchronous there, and
- * the web API's is not, which a pure transition could not wait for.
+ * Document digests. This is the only contract that imports a `node:` module: pure transitions need a synchronous
+ * SHA-256, and the web API's is asynchronous.
  *
  * @module
  */
@@ -25,7 +25,7 @@ export function sha256Hex(data: Uint8Array | string): string {
 }
 
 /**
- * Digest of a document: SHA-256 over its canonical JSON, members unknown to this version included (DESIGN 5, Journal).
+ * Digest of a document: SHA-256 over its canonical JSON, members unknown to this version included.
  *
  * @param value A JSON value
  * @throws {FleetError} `E_CANONICAL` as {@link canonicalJson} does

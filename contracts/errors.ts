@@ -1,19 +1,19 @@
 /**
- * The one error class of the system, and its retry classes.
+ * The system's only error class.
  *
- * A `FleetError` is what an adapter makes of foreign text, and what bad input gets. Expected outcomes (not found, not
- * needed, rejected by a rule) are values of a union instead.
+ * Adapters convert foreign errors to a `FleetError`, and invalid input raises one. Expected outcomes (not found, not
+ * needed, rejected by a rule) are returned as union values instead.
  *
  * @module
  */
 
 /**
- * What a caller may do about an error: `transient` may succeed when tried again unchanged, `permanent` needs other
- * input, `fatal` leaves the state of the process or its disk unknown, so the process ends and recovers from the disk.
+ * How a caller should react: `transient` may succeed on retry, `permanent` needs different input, and `fatal` leaves
+ * the process or its disk in an unknown state, so the process exits and recovers from disk.
  */
 export type RetryClass = "transient" | "permanent" | "fatal";
 
-/** Why an upgrade failed, as a person on call sorts it (DESIGN 5, Verdicts). */
+/** Categories of upgrade failure, for on-call triage. */
 export const FAILURE_CLASSES = ["version", "environment", "policy", "internal"] as const;
 
 /** One of {@link FAILURE_CLASSES}. */
@@ -47,7 +47,7 @@ export class FleetError extends Error {
   readonly field: string | undefined;
 
   /**
-   * Makes an error.
+   * Creates an error.
    *
    * @param message One clear line that names the field, the problem and the limit
    * @param options Code and classes
@@ -83,7 +83,7 @@ export function errorText(error: unknown): string {
   return whole.replaceAll(/\s+/g, " ").trim();
 }
 
-/** Anything can be thrown, an object that cannot become a text included. */
+/** Anything can be thrown, including objects that cannot be converted to a string. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown);

@@ -1,5 +1,8 @@
 /**
- * `FleetDeployment`: containers that a part of the fleet should run (DESIGN 3).
+ * `FleetDeployment`: containers that part of the fleet should run, and its per-device documents.
+ *
+ * A device's desired state is one entry per deployment, plus a generation that proves the set complete. A snapshot
+ * without the generation removes nothing. The device reports one status per deployment.
  *
  * @module
  */
@@ -20,11 +23,11 @@ export type FleetDeploymentSpec = Decoded<typeof fleetDeploymentSpec>;
 export const fleetDeploymentStatus = object({
   /** Devices that it is placed on. */
   targets: integer(0),
-  /** Targets whose status says `ready` for the generation that they were told. */
+  /** Targets that report `ready` for their desired generation. */
   ready: integer(0),
-  /** Targets whose status says `failed` for that generation. */
+  /** Targets that report `failed` for that generation. */
   failed: integer(0),
-  /** All other targets: under way, or not heard of yet. */
+  /** All other targets: in progress, or yet to report. */
   pending: integer(0),
   /** Latest error of any target, with the device's id. */
   lastError: optional(detail),
@@ -44,11 +47,11 @@ export const GENERATION_TOKEN = "_generation";
 export const desiredGeneration = object({
   schema: integer(1),
   /**
-   * Rises with every change of the device's entries. The operator takes the larger of the last one plus one and its clock
-   * in ms, so that it goes on above what devices hold when the bucket was lost or restored.
+   * Increases whenever the device's entries change. The operator uses the previous value plus one or its clock in ms,
+   * whichever is larger, so that it keeps increasing after the bucket is lost or restored.
    */
   generation: integer(1),
-  /** Entries that a complete snapshot has. */
+  /** The number of entries in a complete snapshot. */
   entries: integer(0),
   updatedAt: instant,
 });
@@ -58,14 +61,14 @@ export type DesiredGeneration = Decoded<typeof desiredGeneration>;
 /** Schema version of an entry that every agent understands. */
 export const DESIRED_ENTRY_SCHEMA = 1;
 /**
- * Newest schema version of an entry that this program understands. It is raised with what must not be ignored: 2 came with
- * `limits`, `healthCheck` and `secrets` of a container.
+ * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
+ * container's `limits`, `healthCheck` and `secrets`.
  */
 export const DESIRED_ENTRY_SCHEMA_NEWEST = 2;
 
 /**
- * The schema version of a workload's entry: the oldest one that says all of it, so that no agent is asked for more than it
- * must know, and none runs a container without a part of it.
+ * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
+ * else.
  *
  * @param workload The workload
  */
@@ -82,36 +85,36 @@ const header = {
   generation: integer(1),
 };
 
-/** Decodes what every entry has, whatever workload it describes. */
+/** Decodes the header common to all desired-state entries. */
 export const desiredEntry = object(header);
-/** What every entry has. */
+/** The header common to all desired-state entries. */
 export type DesiredEntry = Decoded<typeof desiredEntry>;
 
 /**
- * Decodes the entry of a `FleetDeployment`. A device that finds an entry of another workload or of a higher schema says
- * so in its status and leaves the deployment's containers alone.
+ * Decodes the entry of a `FleetDeployment`. A device reports an entry with an unknown workload or a newer schema in its
+ * status, and leaves that deployment's containers alone.
  */
 export const desiredDeployment = object({ ...header, podmanV0 });
 /** The entry of a `FleetDeployment`. */
 export type DesiredDeployment = Decoded<typeof desiredDeployment>;
 
 /**
- * Where a deployment stands on a device: seen and waiting, being changed, as desired, or not to be had as it is. A
- * `failed` one is tried again with growing pauses; a deployment that is removed stays `progressing` until it is gone.
+ * Phases of a deployment on a device. A `failed` one is retried with backoff; one being removed stays `progressing`
+ * until it is gone.
  */
 export const DEPLOYMENT_PHASES = ["pending", "progressing", "ready", "failed"] as const;
 /** One of {@link DEPLOYMENT_PHASES}. */
 export type DeploymentPhase = (typeof DEPLOYMENT_PHASES)[number];
 
 /**
- * Where a container stands: not made yet, its image on its way, running, waiting for Podman's or the agent's next start,
- * ended well under a policy that does not start it again, or not as desired.
+ * States of a container: not yet created, pulling its image, running, waiting for a restart by Podman or the agent,
+ * exited successfully with no restart due, or failed.
  */
 export const CONTAINER_STATES = ["pending", "pulling", "running", "restarting", "completed", "failed"] as const;
 /** One of {@link CONTAINER_STATES}. */
 export type ContainerState = (typeof CONTAINER_STATES)[number];
 
-/** Reasons of deployments and containers that this program gives; a newer device may give others. */
+/** The deployment and container reasons that this version reports; newer devices may report others. */
 export const DEPLOYMENT_REASONS = [
   "Waiting",
   "Pulling",
@@ -141,7 +144,10 @@ export const DEPLOYMENT_REASONS = [
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
-/** Decodes a deployment status. */
+/**
+ * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions only,
+ * and deletes it once the deployment and its containers are gone.
+ */
 export const deploymentStatus = object({
   schema: integer(1),
   deviceId,
@@ -161,7 +167,7 @@ export const deploymentStatus = object({
     object({ name: containerName, state: oneOf(CONTAINER_STATES), reason: optional(reason) }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
-  /** Since when the deployment is in this phase. */
+  /** When the deployment entered this phase. */
   since: instant,
   updatedAt: instant,
 });

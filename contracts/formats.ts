@@ -18,21 +18,21 @@ import {
   VERSION_MAX_CHARS,
 } from "./limits.ts";
 
-/** Architectures that artifacts are built for, as `uname -m` names them (DESIGN 11). */
+/** Architectures that artifacts are built for, as `uname -m` names them. */
 export const ARCHITECTURES = ["x86_64", "aarch64"] as const;
 /** One of {@link ARCHITECTURES}. */
 export type Architecture = (typeof ARCHITECTURES)[number];
 /** Decodes an architecture. */
 export const architecture: Decoder<Architecture> = oneOf(ARCHITECTURES);
 
-/** Forms of an agent binary: a compiled program, or a script that runs on an installed `deno` (DESIGN 3, 11). */
+/** Build types of an agent: a compiled program, or a script that runs on an installed `deno`. */
 export const BINARY_FORMS = ["compiled", "script"] as const;
 /** One of {@link BINARY_FORMS}. */
 export type BinaryForm = (typeof BINARY_FORMS)[number];
-/** Decodes a binary form. */
+/** Decodes a build type. */
 export const binaryForm: Decoder<BinaryForm> = oneOf(BINARY_FORMS);
 
-/** Decodes a device id: one lower-case DNS label, the only form that is safe in a NATS subject (DESIGN 4). */
+/** Decodes a device id: one lower-case DNS label, the only form that is safe in a NATS subject. */
 export const deviceId: Decoder<string> = text({
   what: "a device id (lower-case letters, digits and inner hyphens)",
   maxChars: DEVICE_ID_MAX_CHARS,
@@ -50,7 +50,7 @@ const NUMERIC = "(?:0|[1-9][0-9]*)";
 const PRERELEASE = `(?:${NUMERIC}|[0-9]*[A-Za-z-][0-9A-Za-z-]*)`;
 const BUILD = "[0-9A-Za-z-]+";
 
-/** Decodes a semantic version 2.0.0 of at most 64 characters, the only outside text that enters a path (DESIGN 5). */
+/** Decodes a SemVer 2.0.0 version of at most 64 characters. It is the only external input that ends up in a path. */
 export const version: Decoder<string> = text({
   what: "a semantic version such as 1.4.0",
   maxChars: VERSION_MAX_CHARS,
@@ -73,12 +73,12 @@ export const instant: Decoder<string> = text({
   pattern: /^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$/,
   check: (value) => {
     const time = new Date(value);
-    // The runtime takes 30 February and 24:00, and means another day.
+    // The runtime accepts 30 February and 24:00, and rolls them over to another day.
     return Number.isNaN(time.getTime()) || time.toISOString() !== value ? "is not a time that exists" : undefined;
   },
 });
 
-/** Decodes a resource name: a lower-case DNS subdomain, as Kubernetes takes it. */
+/** Decodes a resource name: a lower-case DNS subdomain, as in Kubernetes. */
 export const resourceName: Decoder<string> = text({
   what: "a resource name (lower-case letters, digits, inner hyphens and dots)",
   maxChars: RESOURCE_NAME_MAX_CHARS,
@@ -109,7 +109,7 @@ const labelValue = text({
   minChars: 0,
   pattern: /^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$/,
 });
-/** Decodes labels as Kubernetes takes them. */
+/** Decodes labels as in Kubernetes. */
 export const labels: Decoder<Record<string, string>> = map(labelKey, labelValue, LABELS_MAX);
 
 /** Decodes a reason: PascalCase, as conditions and typed reasons use it. */
@@ -119,7 +119,7 @@ export const reason: Decoder<string> = text({
   pattern: /^[A-Z][A-Za-z0-9]*$/,
 });
 
-/** Decodes a bounded detail or error (seed: 1,024 characters). */
+/** Decodes a detail or error message of at most 1,024 characters. */
 export const detail: Decoder<string> = text({ what: "text", maxChars: DETAIL_MAX_CHARS, minChars: 0 });
 
 /** Decodes a short text without control characters: an OS name, a unit, a host. */
@@ -145,10 +145,10 @@ export const absolutePath: Decoder<string> = text({
 });
 
 /**
- * Cuts a text to a bound, so that what is too long is shortened instead of lost.
+ * Truncates a string, so that an overlong message is shortened rather than rejected.
  *
  * @param value The text
- * @param maxChars Most characters. Default {@link DETAIL_MAX_CHARS}
+ * @param maxChars Maximum length. Default {@link DETAIL_MAX_CHARS}
  */
 export function bounded(value: string, maxChars: number = DETAIL_MAX_CHARS): string {
   if (value.length <= maxChars) return value;

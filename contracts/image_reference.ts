@@ -1,5 +1,5 @@
 /**
- * References of container images.
+ * Container image references.
  *
  * @module
  */
@@ -14,8 +14,8 @@ const IMAGE_REGEXP = new RegExp(
 const WHAT = "an image with its registry, such as registry.example/app:1.4";
 
 /**
- * Decodes an image reference that means the same everywhere: with its registry (`localhost/` for images of the device
- * itself), and with a tag, a digest, or both, of which the digest decides. A device has no list of registries to search.
+ * Decodes a fully qualified image reference. It needs a registry (`localhost/` for local images), because devices have
+ * no search list, and a tag or digest. If it has both, the digest wins.
  */
 export const image: Decoder<string> = text({
   what: WHAT,
@@ -29,7 +29,7 @@ export const image: Decoder<string> = text({
   },
 });
 
-/** Names the part that is wrong, where one is. */
+/** Names the invalid part, if it can be identified. */
 function wrongPart(value: string): string {
   const scheme = /^[a-z]+:\/\//i.exec(value)?.[0];
   if (scheme !== undefined) return `must begin with the registry, without ${scheme}`;
@@ -38,7 +38,7 @@ function wrongPart(value: string): string {
   if (digest !== undefined && !/^sha256:[0-9a-f]{64}$/.test(digest)) {
     return "has a digest that is not sha256: and 64 lower-case hexadecimal digits";
   }
-  // A colon before the last slash is that of the registry's port.
+  // A colon before the last slash introduces the registry's port.
   const [, path = "", tag] = /^(.*?)(?::([^/]*))?$/s.exec(named) ?? [];
   if (/[A-Z]/.test(path)) return `has capital letters before its tag, must be ${path.toLowerCase().slice(0, 128)}`;
   if (tag !== undefined && new RegExp(`^${HOST}/${COMPONENT}(?:/${COMPONENT})*$`).test(path)) {

@@ -1,13 +1,13 @@
 /**
- * The managed paths (DESIGN 5). All of them are derived from the root and from validated versions; none is ever taken
- * from a request.
+ * The managed paths. All of them are derived from the root and from validated versions; none is ever taken from a
+ * request.
  *
  * @module
  */
 import { decodeError } from "./codec.ts";
 import { version } from "./formats.ts";
 
-/** Where everything stands on a device. */
+/** The files and directories managed on a device. */
 export interface ManagedPaths {
   /** Directory of the versioned binaries. */
   readonly binariesDirectory: string;
@@ -23,19 +23,19 @@ export interface ManagedPaths {
   readonly ledger: string;
   /** Preallocated slots of the ledger. */
   readonly ledgerReserveDirectory: string;
-  /** What the units that change packages leave for the updater: that they began, and how they ended. */
+  /** Where the package upgrade units record their start and result for the updater. */
   readonly systemUpgradeDirectory: string;
-  /** Lock of the one updater. */
+  /** Ensures that only one updater runs. */
   readonly updaterLock: string;
-  /** What the process adapter knows of the agent's process. */
+  /** The process adapter's record of the agent process. */
   readonly processRecord: string;
   /** Last output of the agent under the process adapter. */
   readonly agentOutput: string;
   /** Directory of the sockets. */
   readonly runDirectory: string;
-  /** Where the agent asks for an upgrade. */
+  /** The socket on which the agent requests upgrades. */
   readonly updaterSocket: string;
-  /** Where root repairs. */
+  /** The socket on which root requests repairs. */
   readonly repairSocket: string;
   /** Where the process adapter receives the agent's notifications. */
   readonly notifySocket: string;
@@ -45,11 +45,11 @@ export interface ManagedPaths {
   readonly updaterConfig: string;
   /** State of the agent. */
   readonly agentStateDirectory: string;
-  /** Lock of the one agent. */
+  /** Ensures that only one agent runs. */
   readonly agentLock: string;
-  /** What the last agent says of its drain, for the next one. */
+  /** The previous agent's drain report, read by the next one. */
   readonly lastDrain: string;
-  /** What the agent must still know of containers after its own end. */
+  /** Container state that must survive an agent restart. */
   readonly keptWorkloads: string;
 }
 
@@ -94,7 +94,7 @@ const BINARY_PREFIX = "fleet-agent-v";
  * Path of a version's binary.
  *
  * @param paths The managed paths
- * @param targetVersion A version; it is validated again here, since it enters a path
+ * @param targetVersion A version; it is validated again here, because it becomes part of a path
  * @throws {FleetError} `E_DECODE` when it is not a semantic version
  */
 export function binaryPath(paths: Pick<ManagedPaths, "binariesDirectory">, targetVersion: string): string {

@@ -1,6 +1,6 @@
 /**
- * An agent as an artifact in a registry (DESIGN 5, Fetch; OCI Image Specification 1.1): its documents, how they are made,
- * and which of them a device takes. Pure: whoever reads the bytes has checked their size and digest.
+ * Builds and decodes the documents of an agent stored in a registry (OCI Image Specification 1.1). The caller verifies
+ * their size and digest.
  *
  * @module
  */
@@ -17,7 +17,7 @@ export const AGENT_LAYER_TYPE = "application/vnd.nationtech.harmony.fleet-agent.
 export const OCI_MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
 /** Media type of an index. */
 export const OCI_INDEX_TYPE = "application/vnd.oci.image.index.v1+json";
-/** Media type of the empty document that stands for a configuration. */
+/** Media type of the empty placeholder configuration. */
 export const OCI_EMPTY_TYPE = "application/vnd.oci.empty.v1+json";
 /** The empty document. */
 export const OCI_EMPTY_TEXT = "{}";
@@ -25,7 +25,7 @@ export const OCI_EMPTY_TEXT = "{}";
 export const OCI_VERSION_ANNOTATION = "org.opencontainers.image.version";
 /** Annotation with the architecture, as the fleet names it. */
 export const OCI_ARCH_ANNOTATION = "fleet.nationtech.io/arch";
-/** Annotation with the form. */
+/** Annotation with the build type. */
 export const OCI_FORM_ANNOTATION = "fleet.nationtech.io/form";
 
 /** Architectures as OCI names them. */
@@ -47,9 +47,9 @@ const descriptorShape = {
   size: integer(0),
   artifactType: optional(mediaType),
 };
-/** Decodes what points at a document or blob. */
+/** Decodes a descriptor. */
 export const ociDescriptor = object(descriptorShape);
-/** What points at a document or blob: its digest and its size decide what it is. */
+/** A reference to a document or blob by digest and size. */
 export type OciDescriptor = Decoded<typeof ociDescriptor>;
 
 const platform = object({ architecture: word, os: word, variant: optional(word) });
@@ -58,7 +58,7 @@ export const ociIndexEntry = object({ ...descriptorShape, platform: optional(pla
 /** An entry of an index. */
 export type OciIndexEntry = Decoded<typeof ociIndexEntry>;
 
-/** What a person reads; a device decides nothing by it, and other tools' annotations are theirs. */
+/** Informational only: devices ignore annotations, and other tools may add their own. */
 const annotations = optional(object({
   [OCI_VERSION_ANNOTATION]: optional(word),
   [OCI_ARCH_ANNOTATION]: optional(word),
@@ -81,21 +81,21 @@ const indexShape = object({
   manifests: list(ociIndexEntry, OCI_INDEX_MANIFESTS_MAX),
 });
 
-/** What stands under a reference. */
+/** The manifest or index that a reference resolves to. */
 export type OciDocument =
   | { readonly kind: "manifest"; readonly manifest: OciManifest }
   | { readonly kind: "index"; readonly entries: readonly OciIndexEntry[] };
 
 /**
- * Decodes what a registry gave. Its type is what the document says; one that says nothing is what the header says.
+ * Decodes a registry's response. The document's own media type takes precedence over the header.
  *
  * @param value The parsed JSON
- * @param contentType Media type of the answer, or undefined
+ * @param contentType The response's media type, if any
  * @throws {FleetError} `E_DECODE` that names the member
  */
 export function ociDocument(value: unknown, contentType: string | undefined): OciDocument {
   const has = (name: string) => typeof value === "object" && value !== null && Object.hasOwn(value, name);
-  // Two readers could take such a document for different things (CVE-2021-41190).
+  // Two readers could interpret such a document differently (CVE-2021-41190).
   if (has("layers") && has("manifests")) throw decodeError("", "is a manifest and an index at once");
   const said = has("mediaType") ? mediaType((value as Record<string, unknown>).mediaType, "mediaType") : undefined;
   const type = said ?? contentType?.split(";", 1)[0]?.trim().toLowerCase();
@@ -111,7 +111,6 @@ export function ociDocument(value: unknown, contentType: string | undefined): Oc
   }
 }
 
-/** Whether a platform of an index is that of an architecture. */
 function isFor(entry: OciIndexEntry, arch: Architecture): boolean {
   const { platform } = entry;
   if (platform?.os !== "linux" || platform.architecture !== OCI_ARCHITECTURES[arch]) return false;
@@ -130,7 +129,7 @@ export function archesOfIndex(entries: readonly OciIndexEntry[]): Architecture[]
   );
 }
 
-/** An index may list other things beside agents; an entry that does not say what it is may be one. */
+/** An index may list other artifacts too. An entry without a type may be an agent. */
 function isAgentEntry({ artifactType }: OciIndexEntry): boolean {
   return artifactType === undefined || artifactType === AGENT_ARTIFACT_TYPE;
 }
@@ -162,7 +161,7 @@ export function manifestFor(entries: readonly OciIndexEntry[], arch: Architectur
  * @throws {FleetError} `E_DECODE` when it carries something else
  */
 export function agentLayer({ artifactType, config, layers }: OciManifest): OciDescriptor {
-  // Without an artifact type of its own, a manifest has that of its configuration (Image Specification 1.1).
+  // The artifact type defaults to the configuration's media type (Image Specification 1.1).
   const type = artifactType ?? config.mediaType;
   if (type !== AGENT_ARTIFACT_TYPE) {
     throw decodeError("artifactType", `is ${JSON.stringify(type)}, must be ${AGENT_ARTIFACT_TYPE}`);
@@ -177,22 +176,22 @@ export function agentLayer({ artifactType, config, layers }: OciManifest): OciDe
   return layer;
 }
 
-/** An agent whose manifest is made. */
+/** The agent binary that a manifest describes. */
 export interface AgentLayerSource {
   /** Version that it has compiled in. */
   readonly version: string;
   /** Architecture that it is for. */
   readonly arch: Architecture;
-  /** Program or script. */
+  /** The build type. */
   readonly form: BinaryForm;
-  /** Its bytes. */
+  /** Its size in bytes. */
   readonly sizeBytes: number;
   /** Lower-case hexadecimal. */
   readonly sha256: string;
 }
 
 /**
- * The manifest of an agent, the same for the same agent.
+ * Builds an agent's manifest, deterministically.
  *
  * @param agent The agent
  * @param empty Descriptor of {@link OCI_EMPTY_TEXT}
@@ -213,7 +212,7 @@ export function agentManifest(agent: AgentLayerSource, empty: OciDescriptor): Re
 }
 
 /**
- * The index over manifests of agents.
+ * Builds an index of agent manifests.
  *
  * @param manifests Descriptor of each, with its architecture
  */
@@ -236,7 +235,7 @@ export function agentIndex(
  * The tag of a version. A plus sign is not allowed in tags.
  *
  * @param version The version
- * @param form The form
+ * @param form The build type
  */
 export function ociTag(version: string, form: BinaryForm): string {
   return version.replaceAll("+", "_") + (form === "script" ? "-script" : "");

@@ -1,25 +1,25 @@
 /**
- * Where an artifact stands in a registry: `oci://host[:port]/repository:tag` or `…@sha256:digest`
- * (`Fleet agent upgrades`, Trust boundary: "an explicit tag or manifest digest").
+ * References to artifacts in a registry: `oci://host[:port]/repository:tag` or `…@sha256:digest`. The tag or digest is
+ * required.
  *
  * @module
  */
 import { OCI_REPOSITORY_MAX_CHARS, OCI_TAG_MAX_CHARS } from "./limits.ts";
 
-/** A reference, taken apart. */
+/** A parsed reference. */
 export interface OciReference {
   /** Host in lower case, with a port if one was given; an IPv6 address in brackets. */
   readonly host: string;
   /** Its name in the registry. */
   readonly repository: string;
-  /** What is meant of it. */
+  /** The tag or digest. */
   readonly target:
     | { readonly kind: "tag"; readonly tag: string }
     /** `sha256:` and 64 hexadecimal digits. */
     | { readonly kind: "digest"; readonly digest: string };
 }
 
-/** What is wrong with a reference, for a message after its name. */
+/** Why a reference is invalid, phrased to follow the field's name. */
 export interface OciReferenceProblem {
   /** Words such as `names no host`. */
   readonly problem: string;
@@ -37,7 +37,7 @@ export function isOciDigest(text: string): boolean {
 }
 
 /**
- * Takes a reference apart.
+ * Parses a reference.
  *
  * @param text `oci://…`
  * @returns the reference, or what is wrong with it
@@ -67,7 +67,7 @@ export function parseOciReference(text: string): OciReference | OciReferenceProb
   return withTarget(host, rest.slice(slash + 1));
 }
 
-/** The URL standard decides what is an address and a port; both go into a URL as they are. */
+/** Validated by the URL parser, because host and port are inserted into a URL verbatim. */
 function isHost(host: string): boolean {
   if (!HOST_REGEXP.test(host)) return false;
   const port = /:(\d+)$/.exec(host)?.[1];
@@ -112,7 +112,7 @@ export function ociTargetName({ target }: Pick<OciReference, "target">): string 
 }
 
 /**
- * The text of a reference.
+ * Formats a reference.
  *
  * @param reference The reference
  */

@@ -1,6 +1,6 @@
 /**
- * The one rule that places releases, deployments and tasks on devices (DESIGN 3): member of at least one allowed group
- * AND every `matchLabels` pair.
+ * The placement rule shared by releases, deployments and tasks: a device must be in at least one allowed group and
+ * match every `matchLabels` pair.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import { GROUPS_MAX } from "./limits.ts";
 
 const anything: Decoder<unknown> = (value) => value;
 
-/** Decodes a selector. `matchExpressions` is kept only to know that it is there: it fails closed. */
+/** Decodes a selector. `matchExpressions` is unsupported, and is kept only so that it can fail closed. */
 export const targetSelector = object({ matchLabels: optional(labels), matchExpressions: optional(anything) });
 /** A selector. */
 export type TargetSelector = Decoded<typeof targetSelector>;
@@ -22,15 +22,15 @@ export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): 
   return names;
 };
 
-/** Who may be placed, as all placed kinds state it. */
+/** The placement fields of a release, deployment or run. */
 export interface PlacementRule {
   /** At least one of them must authorize the device. */
   readonly allowedGroups: readonly string[];
-  /** What the labels of the device must have. */
+  /** The labels that the device must have. */
   readonly targetSelector: TargetSelector;
 }
 
-/** What placement looks at. */
+/** The device attributes that placement uses. */
 export interface PlacementSubject {
   /** Groups that authorize the device now. */
   readonly groups: readonly string[];
@@ -44,13 +44,13 @@ export type Placement =
   | { readonly placed: false; readonly reason: "NotInAllowedGroup" | "LabelsDiffer" | "MatchExpressionsUnsupported" };
 
 /**
- * Places one device.
+ * Applies the placement rule to one device.
  *
- * @param rule Who may be placed
+ * @param rule Allowed groups and selector
  * @param subject The device
  */
 export function place(rule: PlacementRule, subject: PlacementSubject): Placement {
-  // Present, even empty, fails closed: an old operator must not ignore what a newer one would obey.
+  // Fail closed, even on an empty list: an old operator must not ignore what a newer one would enforce.
   if (rule.targetSelector.matchExpressions !== undefined) {
     return { placed: false, reason: "MatchExpressionsUnsupported" };
   }
@@ -63,9 +63,9 @@ export function place(rule: PlacementRule, subject: PlacementSubject): Placement
 }
 
 /**
- * Whether labels have every pair of `matchLabels`; the other half of the rule are the groups.
+ * Whether labels contain every `matchLabels` pair. Groups are not checked.
  *
- * @param selector The selector; `matchExpressions` is not looked at
+ * @param selector The selector; `matchExpressions` is ignored
  * @param labels Labels of the device, `device-id` included
  */
 export function labelsMatch({ matchLabels = {} }: TargetSelector, labels: Readonly<Record<string, string>>): boolean {

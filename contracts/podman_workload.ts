@@ -1,5 +1,5 @@
 /**
- * `podmanV0`: the containers of a deployment, as a person writes them and as a device runs them (DESIGN 3).
+ * `podmanV0`: the containers of a deployment, as a person writes them and as a device runs them.
  *
  * @module
  */
@@ -51,13 +51,13 @@ export { image };
 /** Prefix of the labels that the agent writes on its containers; no deployment may write one of them. */
 export const OWN_LABEL_PREFIX = "fleet.nationtech.io/";
 
-/** When an image is fetched before a container is made: when it is not there, each time, or never. */
+/** When to pull an image before creating a container: if it is missing, always, or never. */
 export const PULL_POLICIES = ["missing", "always", "never"] as const;
-/** When Podman starts a container again by itself. */
+/** When Podman restarts a container. */
 export const RESTART_POLICIES = ["no", "on-failure", "always", "unless-stopped"] as const;
 /** One of {@link RESTART_POLICIES}. */
 export type RestartPolicy = (typeof RESTART_POLICIES)[number];
-/** Networks: the device's own, Podman's bridge, none, or what Podman gives a container that asks for nothing. */
+/** Network modes: the host's, Podman's bridge, none, or Podman's default private network. */
 export const NETWORK_MODES = ["host", "bridge", "none", "private"] as const;
 
 /** Decodes the name of a container within its deployment: one lower-case DNS label. */
@@ -102,7 +102,7 @@ const volumeName = text({
   pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
 });
 
-/** Decodes a volume: a path of the device (`bind`), which must exist, or a named volume, made when it does not exist. */
+/** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
 export const volume = refined(
   object({
     type: oneOf(["bind", "named"]),
@@ -118,7 +118,7 @@ export const volume = refined(
 );
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9a-f.:]+$/i });
-/** An address in lower case, the only one that earlier agents take. */
+/** Normalized to lower case, the only spelling that older agents accept. */
 const hostIp: Decoder<string> = (value, path) => addressText(value, path).toLowerCase();
 
 /** Decodes one published port. */
@@ -127,19 +127,19 @@ export const publishedPort = object({
   hostPort: integer(1, PORT_MAX),
   /** Default `tcp`. */
   protocol: optional(oneOf(["tcp", "udp", "sctp"])),
-  /** Address of the device to listen at. Default all of them. */
+  /** The device address to listen on. Defaults to all. */
   hostIp: optional(hostIp),
 });
 
-/** Decodes what a container may take of the device. */
+/** Decodes a container's resource limits. */
 const containerLimits = object({
-  /** Memory; a container that needs more is ended by the kernel. */
+  /** The kernel kills a container that exceeds it. */
   memoryMiB: optional(integer(CONTAINER_MEMORY_MIN_MIB, CONTAINER_MEMORY_MAX_MIB)),
-  /** Time of processors, in percent of one. */
+  /** In percent of one CPU. */
   cpuPercent: optional(integer(1, CONTAINER_CPU_MAX_PERCENT)),
 });
 
-/** Decodes a command that says by its exit code whether a container works. */
+/** Decodes a health check: a command whose exit code shows whether the container works. */
 const healthCheck = object({
   /** Program and arguments, run in the container. */
   command: words,
@@ -153,14 +153,14 @@ const healthCheck = object({
   startPeriodSeconds: optional(integer(0, HEALTH_START_MAX_S)),
 });
 
-/** Decodes the use of a secret that somebody has made on the device, by `podman secret create`. */
+/** Decodes a reference to a secret created on the device with `podman secret create`. */
 const usedSecret = object({
   name: text({
     what: "the name of a secret (letters, digits and . _ -)",
     maxChars: SECRET_NAME_MAX_CHARS,
     pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
   }),
-  /** The environment variable that has it. Default none: it is the file `/run/secrets/NAME`. */
+  /** The environment variable that receives it. By default it is mounted at `/run/secrets/NAME`. */
   env: optional(environmentName),
 });
 
@@ -176,29 +176,29 @@ const containerShape = object({
   image,
   /** Default `missing`. */
   pullPolicy: optional(oneOf(PULL_POLICIES)),
-  /** Instead of the image's entrypoint. */
+  /** Overrides the image's entrypoint. */
   entrypoint: optional(words),
-  /** Instead of the image's command: the arguments of the entrypoint, or the program where there is none. */
+  /** Overrides the image's command: the entrypoint's arguments, or the program if there is no entrypoint. */
   command: optional(words),
   env: optional(map(environmentName, environmentValue, ENVIRONMENT_MAX)),
   ports: optional(list(publishedPort, PORTS_MAX)),
   volumes: optional(list(volume, VOLUMES_MAX)),
-  /** `user`, `user:group`, or numbers. Default the image's. */
+  /** `user`, `user:group`, or numbers. Defaults to the image's. */
   user: optional(text({
     what: "a user, or a user and a group with a colon between them",
     maxChars: CONTAINER_USER_MAX_CHARS,
     pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
   })),
-  /** Default what Podman gives: `private`, unless the device's configuration of Podman has another. */
+  /** Defaults to `private`, unless Podman is configured otherwise on the device. */
   networkMode: optional(oneOf(NETWORK_MODES)),
-  /** Default `always`, the one policy under which a container runs again after a reboot without the agent. */
+  /** Default `always`, the only policy that restarts a container after a reboot without the agent. */
   restartPolicy: optional(oneOf(RESTART_POLICIES)),
   /** Time from SIGTERM to SIGKILL, in s. Default {@link CONTAINER_STOP_DEFAULT_S}. */
   stopTimeoutSeconds: optional(integer(0, CONTAINER_STOP_MAX_S)),
   labels: optional(ownLabels),
-  // What follows is known to agents from schema 2 of a desired-state entry on (`desired_state.ts`).
+  // The remaining members require desired-state entry schema 2 (`fleet_deployment.ts`).
   limits: optional(containerLimits),
-  /** A container is `ready` once it succeeds. Default none, whatever the image has. */
+  /** The container is `ready` once this succeeds. Default none, even if the image defines one. */
   healthCheck: optional(healthCheck),
   secrets: optional(list(usedSecret, SECRETS_MAX)),
 });
@@ -224,7 +224,7 @@ export const workloadContainer = refined(containerShape, (container, path) => {
 /** One container of a deployment. */
 export type WorkloadContainer = Decoded<typeof workloadContainer>;
 
-/** Index of the first item that an earlier one equals. */
+/** Index of the first duplicate. */
 function firstRepeated(items: readonly string[]): number | undefined {
   const index = items.findIndex((item, at) => items.indexOf(item) !== at);
   return index < 0 ? undefined : index;

@@ -1,13 +1,13 @@
 /**
- * The steps that an agent takes before `READY=1`, in the seed's order, and how a step stands in a `STATUS=` text, so
- * that the updater can tell a bad network from a bad binary (DESIGN 5, Verdicts).
+ * The agent's startup steps before `READY=1` and their `STATUS=` format, which lets the updater distinguish a bad
+ * network from a bad binary.
  *
  * @module
  */
 import { STATUS_TEXT_MAX_CHARS } from "./limits.ts";
 import { bounded } from "./formats.ts";
 
-/** Steps before READY (`Fleet agent upgrades`, Readiness and commit), in order. */
+/** Steps before READY, in order. */
 export const READINESS_STEPS = [
   "lock",
   "config",
@@ -48,7 +48,7 @@ export const EXIT_ENVIRONMENT = 75;
 /**
  * The `STATUS=` text of a step that waits or fails.
  *
- * @param step Where the start stands
+ * @param step The current startup step
  * @param message What it waits for, or what went wrong
  */
 export function formatReadinessStatus(step: ReadinessStep, message: string): string {

@@ -1,6 +1,6 @@
 /**
  * What every resource of `fleet.nationtech.io/v1alpha1` has: names, versions and conditions as in Kubernetes, so that
- * the same document works against the embedded store and a cluster (DESIGN 2 and 3).
+ * the same document works against the embedded store and a cluster.
  *
  * @module
  */
@@ -20,11 +20,11 @@ export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 export const storedMetadata = object({
   name: resourceName,
   labels: optional(labels),
-  /** Made by the store, never reused. */
+  /** Assigned by the store, never reused. */
   uid: uuid,
   /** Opaque: compare for equality only. */
   resourceVersion: shortText,
-  /** Rises with every change of the spec. */
+  /** Increases with every change of the spec. */
   generation: integer(1),
   creationTimestamp: instant,
 });
@@ -53,8 +53,8 @@ export interface StoredResource<K extends ResourceKind, Spec, Status> {
   readonly kind: K;
   /** Names and versions. */
   readonly metadata: StoredMetadata;
-  /** What people want. */
+  /** The desired state. */
   readonly spec: Spec;
-  /** What the operator has found; absent until it has looked. */
+  /** The observed state; absent until the operator first writes it. */
   readonly status?: Status;
 }

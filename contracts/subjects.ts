@@ -1,5 +1,10 @@
 /**
- * NATS subjects: of the buckets, of the JetStream API, and of what is sent to one program (DESIGN 4).
+ * NATS subjects, and the minimal permissions that confine a device to its own data.
+ *
+ * Permissions alone are not enough. They restrict the subjects that a device publishes to, but not its reply subject,
+ * and the server replies with its own rights. Within one account, a device could direct a reply at another device's key
+ * or at the API that purges a bucket (verified on 2.10.27 and 2.15.1 by `device_isolation_test.ts`). Devices therefore
+ * live in a separate account without JetStream. It imports a few services, and nothing in it acts on replies.
  *
  * @module
  */
@@ -44,18 +49,18 @@ export function inboxPrefix(deviceId: string): string {
 /** Prefix of the JetStream API in the account that holds the buckets. */
 export const API_PREFIX = "$JS.API";
 
-/** Prefix of the part of the API that devices have, in the account of the devices (`deviceAccount`). */
+/** Prefix of the JetStream API subset available in the devices' account ({@link deviceAccount}). */
 export const DEVICE_API_PREFIX = "$JS.fleet.API";
 
-/** First tokens of every subject that consumers of devices deliver to; the account of the devices imports them. */
+/** Prefix of all delivery subjects of device consumers, which the devices' account imports. */
 export const DELIVERY_PREFIX = "fleet.deliver";
 
-/** The server's answer to who one is: the user, its permissions, and the server's clock. */
+/** Subject that returns a connection's user, its permissions and the server's time. */
 export const USER_INFO_SUBJECT = "$SYS.REQ.USER.INFO";
 
 /**
- * Prefix of the subjects that a device's consumers deliver to. They are not inboxes, since a wildcard cannot stand for
- * the end of `_INBOX_<device>`, and the import between the accounts must name them all.
+ * Prefix of the delivery subjects of a device's consumers. These are not inboxes: the account import must cover all
+ * devices, and a wildcard cannot match part of the token `_INBOX_<device>`.
  *
  * @param deviceId A validated device id
  */
@@ -64,8 +69,8 @@ export function deliveryPrefix(deviceId: string): string {
 }
 
 /**
- * Prefix of the names of a device's consumers. What follows must be random: permissions cannot bind a part of a name,
- * so that an unguessable name is what keeps one device from another's consumer.
+ * Prefix of a device's consumer names. The suffix must be random: permissions cannot match part of a name, so only an
+ * unguessable name keeps other devices out.
  *
  * @param deviceId A validated device id
  */
@@ -75,9 +80,9 @@ export function consumerNamePrefix(deviceId: string): string {
 
 /** Subjects that a connection may use; everything else is denied. Members are named as in the server's config. */
 export interface SubjectPermissions {
-  /** Subjects that it may send to. */
+  /** Subjects that it may publish to. */
   readonly publish: { readonly allow: readonly string[] };
-  /** Subjects that it may listen to. */
+  /** Subjects that it may subscribe to. */
   readonly subscribe: { readonly allow: readonly string[] };
 }
 
@@ -95,7 +100,7 @@ function bucketGrants(device: string): BucketGrant[] {
   const own = deviceKey(device);
   return [
     { bucket: BUCKETS.desiredState, keys: desiredStateFilter(device), watch: true, write: false },
-    // Watched to find what is left of deployments that were removed while the agent was away.
+    // Watched to clean up after deployments that were removed while the agent was offline.
     { bucket: BUCKETS.deploymentStatus, keys: deploymentStatusFilter(device), watch: true, write: true },
     { bucket: BUCKETS.deviceInfo, keys: own, watch: false, write: true },
     { bucket: BUCKETS.deviceHeartbeat, keys: own, watch: false, write: true },
@@ -117,7 +122,7 @@ function bucketGrants(device: string): BucketGrant[] {
  * * A push consumer may name any delivery subject of the buckets' account. The server delivers to subscriptions of
  *   clients; it is why every inbox and every delivery subject has a random part.
  *
- * @param deviceId The device; it is validated again here, since it enters subjects
+ * @param deviceId The device; it is validated again here, because it becomes part of subjects
  * @throws {FleetError} `E_DECODE` when it is not a device id
  */
 export function devicePermissions(deviceId: string): SubjectPermissions {
@@ -140,22 +145,24 @@ export function devicePermissions(deviceId: string): SubjectPermissions {
   };
 }
 
-/** What the two accounts have between them. Members are named for what they become in the server's configuration. */
+/**
+ * The exports, imports and mappings between the buckets' account and the devices' account, named as in the server's
+ * configuration.
+ */
 export interface DeviceAccount {
-  /** Services that the account of the buckets exports and the account of the devices imports, under the same subject. */
+  /** Services that the buckets' account exports and the devices' account imports, under the same subject. */
   readonly services: readonly string[];
-  /** Streams of messages likewise: what consumers of devices deliver. */
+  /** Streams shared in the same way: the deliveries of device consumers. */
   readonly streams: readonly string[];
-  /** Subject mappings of the account of the buckets. */
+  /** Subject mappings in the buckets' account. */
   readonly mappings: Readonly<Record<string, string>>;
 }
 
 /**
- * The account that all devices are in, which has no JetStream of its own.
+ * The account shared by all devices. It has no JetStream.
  *
- * Requests of the API come under a prefix of their own, since every account has the plain one, and are mapped to the
- * plain one in the account of the buckets. An import that renames them would do the same, but nats-server 2.10 ends in a
- * panic when a device names such an import as its reply subject.
+ * Every account has the standard API prefix, so devices use a separate one that the buckets' account maps back. A
+ * renaming import would work too, but nats-server 2.10 panics when a device uses such an import as its reply subject.
  */
 export function deviceAccount(): DeviceAccount {
   const services: string[] = [];

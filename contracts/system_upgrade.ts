@@ -1,6 +1,6 @@
 /**
- * The upgrade of a device's operating system on the wire: the attempt that the operator writes, and the status that the
- * updater owns and the agent publishes (`Fleet tasks`, Execution). `docs/wire.md` describes both for other languages.
+ * The documents of a system upgrade: the operator's attempt, and the status that the updater owns and the agent
+ * publishes. `docs/wire.md` describes both for other languages.
  *
  * @module
  */
@@ -31,34 +31,34 @@ import {
   TRANSITIONS_MAX,
 } from "./limits.ts";
 
-/** Schema version of the documents of this file. */
+/** Schema version of the documents in this file. */
 export const SYSTEM_UPGRADE_SCHEMA = 1;
 
 /**
- * The one operation, and the capability of an updater that has it: every package upgraded by apt, and a reboot. What apt
- * and dpkg may do is compiled into the updater (`Fleet tasks`, TaskRun).
+ * The operation that upgrades every apt package and reboots, and the name of the matching updater capability. The apt
+ * and dpkg policy is compiled into the updater.
  */
 export const APT_FULL_UPGRADE_V1 = "AptFullUpgradeV1";
 
-/** Decodes the members of an attempt, without the rule between them. */
+/** Decodes the members of an attempt, without cross-field checks. */
 export const systemUpgradeAttemptShape = object({
   schema: integer(1),
-  /** The attempt's UUID: the run's (`Fleet tasks`, Placement). */
+  /** Equal to the run's UID. */
   attemptId: uuid,
   /** UID of the run. */
   runId: uuid,
-  /** The one device that it is for. */
+  /** The target device. */
   deviceId,
   operation: oneOf([APT_FULL_UPGRADE_V1]),
   /** When the plan was made, by the broker's clock. */
   createdAt: instant,
-  /** From then on it must not be accepted any more; one that was accepted goes on. */
+  /** The attempt must not be accepted from this time on. One that was already accepted continues. */
   expiresAt: instant,
 });
 /** An attempt of a system upgrade. */
 export type SystemUpgradeAttempt = Decoded<typeof systemUpgradeAttemptShape>;
 
-/** Decodes an attempt of a system upgrade. Its digest is taken over the whole document as it came. */
+/** Decodes an attempt of a system upgrade. Its digest is taken over the whole document as received. */
 export const systemUpgradeAttempt: Decoder<SystemUpgradeAttempt> = refined(
   systemUpgradeAttemptShape,
   (attempt, path) => {
@@ -69,7 +69,7 @@ export const systemUpgradeAttempt: Decoder<SystemUpgradeAttempt> = refined(
   },
 );
 
-/** Phases of a system upgrade, as the updater has them in its ledger; the last two are terminal. */
+/** Phases of a system upgrade, as recorded in the updater's ledger; the last two are terminal. */
 export const SYSTEM_UPGRADE_PHASES = [
   "accepted",
   "checking",
@@ -85,7 +85,7 @@ export const SYSTEM_UPGRADE_PHASES = [
 export type SystemUpgradePhase = (typeof SYSTEM_UPGRADE_PHASES)[number];
 
 /**
- * Whether an attempt in this phase has ended for good.
+ * Whether a phase is terminal.
  *
  * @param phase A phase
  */
@@ -99,7 +99,7 @@ export const SYSTEM_UPGRADE_REASONS = [
   "Upgraded",
   "Rebooted",
   "NothingToDo",
-  // Refused: nothing was begun.
+  // Refused: nothing was started.
   "InvalidAttempt",
   "SchemaUnsupported",
   "WrongDevice",
@@ -137,23 +137,23 @@ export const SYSTEM_UPGRADE_REASONS = [
 /** One of {@link SYSTEM_UPGRADE_REASONS}. */
 export type SystemUpgradeReason = (typeof SYSTEM_UPGRADE_REASONS)[number];
 
-/** Decodes a package's name as apt says it: `name`, or `name:arch` of a foreign architecture. */
+/** Decodes an apt package name: `name`, or `name:arch` for a foreign architecture. */
 export const packageName: Decoder<string> = text({
   what: "a package name such as libc6 or libc6:armhf",
   maxChars: PACKAGE_NAME_MAX_CHARS,
   pattern: /^[a-z0-9][a-z0-9+.-]*(?::[a-z0-9-]+)?$/,
 });
 
-/** Decodes packages that something was done with: all are counted, the first ones named. */
+/** Decodes a group of packages: the total count and the first few names. */
 export const packageGroup = object({ count: integer(0), names: list(packageName, PACKAGES_NAMED_MAX) });
-/** Packages that something was done with. */
+/** A package count and the first few names. */
 export type PackageGroup = Decoded<typeof packageGroup>;
 
-/** Decodes what an upgrade changed, as far as it came. */
+/** Decodes what an upgrade has changed so far. */
 export const systemUpgradeSummary = object({
-  /** Packages with another version than before. */
+  /** Packages whose version changed. */
   upgraded: optional(packageGroup),
-  /** Packages that were not there before. */
+  /** Newly installed packages. */
   installed: optional(packageGroup),
   removed: optional(packageGroup),
   /** Held, kept back or deferred by phasing. */
@@ -170,48 +170,48 @@ export const systemUpgradeSummary = object({
 export type SystemUpgradeSummary = Decoded<typeof systemUpgradeSummary>;
 
 const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
-/** Decodes the members of what is known of a command that failed, without the bound on the whole. */
+/** Decodes a failed command's report, without the overall size limit. */
 export const commandReportShape = object({
   /** The command with its verb, such as `apt-get update`. */
   command: text({ what: "a command", maxChars: COMMAND_NAME_MAX_CHARS }),
   exitCode: optional(integer(0, 255)),
   signal: optional(shortText),
-  /** Whether it was ended at its time limit. */
+  /** Whether it was killed for exceeding its timeout. */
   timedOut: optional(flag),
   durationMs: optional(integer(0)),
   /** Last lines of output, oldest first. */
   lastLines: optional(list(outputLine, POST_MORTEM_LINES_MAX)),
 });
-/** What is known of a command that failed. */
+/** The report of a failed command. */
 export type CommandReport = Decoded<typeof commandReportShape>;
 
-/** Decodes what is known of a command that failed; at most 8 KiB as JSON. */
+/** Decodes a failed command's report; at most 8 KiB as JSON. */
 export const commandReport: Decoder<CommandReport> = boundedJson(commandReportShape, COMMAND_REPORT_MAX_BYTES);
 
-/** Decodes one timed change of phase. */
+/** Decodes one timestamped phase change. */
 export const systemUpgradeTransition = object({
   phase: oneOf(SYSTEM_UPGRADE_PHASES),
   at: instant,
   code: optional(reason),
 });
-/** One timed change of phase. */
+/** One timestamped phase change. */
 export type SystemUpgradeTransition = Decoded<typeof systemUpgradeTransition>;
 
-/** Decodes the agent's record of the first heartbeat that the broker took after the updater had succeeded. */
+/** Decodes the agent's record of the first heartbeat that the broker acknowledged after a successful upgrade. */
 export const firstHeartbeat = object({
-  /** The heartbeat's own number within the agent's life. */
+  /** The heartbeat's sequence number. */
   sequence: integer(1),
   /** The heartbeat's boot. */
   bootId: shortText,
-  /** The device's clock, for people: the operator goes by the broker's time of receipt. */
+  /** By the device's clock, and informational: the operator uses the broker's receive time. */
   at: instant,
 });
 /** The agent's record of the first heartbeat after success. */
 export type FirstHeartbeat = Decoded<typeof firstHeartbeat>;
 
 /**
- * Decodes the status of a system upgrade. Everything but `firstHeartbeat` is the updater's; the agent makes a status only
- * for an intent that never got to the updater.
+ * Decodes the status of a system upgrade. The updater owns everything except `firstHeartbeat`; the agent creates a
+ * status only for an intent that never reached the updater.
  */
 export const systemUpgradeStatus = object({
   schema: integer(1),
@@ -222,7 +222,7 @@ export const systemUpgradeStatus = object({
   attemptDigest: optional(sha256Hex),
   operation: optional(shortText),
   phase: oneOf(SYSTEM_UPGRADE_PHASES),
-  /** Why it ended as it did: one of {@link SYSTEM_UPGRADE_REASONS}, or one that a newer updater has. */
+  /** One of {@link SYSTEM_UPGRADE_REASONS}, or a reason added by a newer updater. */
   reason: optional(reason),
   failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
   /** What it waits for. */
@@ -237,9 +237,9 @@ export const systemUpgradeStatus = object({
   summary: optional(systemUpgradeSummary),
   /** The command that failed. */
   failedCommand: optional(commandReport),
-  /** The systemd unit in whose journal the details stand. */
+  /** The systemd unit whose journal has the details. */
   journalUnit: optional(shortText),
-  /** Of a success, and added by the agent; without it the success does not count (`Fleet tasks`, Execution). */
+  /** Added by the agent after a success, which does not count without it. */
   firstHeartbeat: optional(firstHeartbeat),
 });
 /** The status of a system upgrade. */

@@ -1,5 +1,7 @@
 /**
- * `TaskRun`: a finite job on a frozen set of devices (`Fleet tasks`). Its spec never changes once it is created.
+ * `TaskRun`: a finite job on a frozen set of devices, with an immutable spec. Also its plan and its history record.
+ *
+ * A planner writes chunks under its own nonce, then creates the manifest. The plan is frozen once the manifest exists.
  *
  * @module
  */
@@ -16,14 +18,14 @@ import {
 import { allowedGroups, targetSelector } from "./placement.ts";
 import { conditions, type StoredResource } from "./resource.ts";
 
-/** Label of a device that makes it a canary of every run that it is a target of (`Fleet tasks`, Canary release). */
+/** The label that makes a device a canary in every run that targets it. */
 export const CANARY_LABEL = "canary";
 /** Value of {@link CANARY_LABEL}. */
 export const CANARY_VALUE = "true";
 
 /**
- * The rule that keeps a spec as it is: the CRD has it as CEL on the whole object, so that members can be neither added
- * nor removed, and the embedded store keeps the same (DESIGN 3).
+ * The immutability rule. The CRD applies it as CEL to the whole object, so that members can be neither added nor
+ * removed. The embedded store enforces the same.
  */
 export const TASK_RUN_IMMUTABLE = {
   rule: "self.spec == oldSelf.spec",
@@ -31,8 +33,8 @@ export const TASK_RUN_IMMUTABLE = {
 } as const;
 
 /**
- * Decodes an object without members. It is strict wherever it is read: what apt and dpkg do is compiled into the updater,
- * and nothing may seem to be taken that is not (`Fleet tasks`, TaskRun).
+ * Decodes an empty object and always rejects members: the apt and dpkg policy is compiled into the updater, so an
+ * option here would appear to be accepted but have no effect.
  */
 export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   value: unknown,
@@ -59,7 +61,7 @@ export const taskRunSpec = object({
 /** The spec of a run. */
 export type TaskRunSpec = Decoded<typeof taskRunSpec>;
 
-/** Phases of a run (`Fleet tasks`, TaskRun). */
+/** Phases of a run. */
 export const TASK_RUN_PHASES = ["Planning", "Running", "Complete", "Failed"] as const;
 /** One of {@link TASK_RUN_PHASES}. */
 export type TaskRunPhase = (typeof TASK_RUN_PHASES)[number];
@@ -89,7 +91,7 @@ export const TASK_RUN_REASONS = [
 export type TaskRunReason = (typeof TASK_RUN_REASONS)[number];
 
 /**
- * Whether a run in this phase never advances any more.
+ * Whether a phase is terminal.
  *
  * @param phase A phase
  */
@@ -104,20 +106,20 @@ export const taskRunStatus = object({
   /** Devices of the frozen plan, canaries included. */
   targets: integer(0),
   canaries: integer(0),
-  /** Targets that have got their intent. */
+  /** Targets that were given an intent. */
   released: integer(0),
   /** Targets that succeeded, and sent a heartbeat before the deadline. */
   succeeded: integer(0),
-  /** Targets that failed; once the run has ended for its deadline, those that were late or missing too. */
+  /** Targets that failed. After a timeout this includes late and missing ones. */
   failed: integer(0),
-  /** Devices that matched and are no targets, since their updater cannot do it. */
+  /** Matching devices that were left out; see {@link LEFT_OUT_REASONS}. */
   incapable: integer(0),
   /** When the plan was frozen. */
   startedAt: optional(instant),
   /** The deadline. */
   expiresAt: optional(instant),
   completedAt: optional(instant),
-  /** Latest error, with the device's id where it is of one. */
+  /** Latest error, with the device's id if it concerns one. */
   lastError: optional(detail),
   conditions: optional(conditions),
   observedGeneration: optional(integer(0)),
@@ -128,17 +130,17 @@ export type TaskRunStatus = Decoded<typeof taskRunStatus>;
 /** A stored run. */
 export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
 
-/** Schema version of the documents of this file. */
+/** Schema version of plans and history records. */
 export const TASK_PLAN_SCHEMA = 1;
 
-/** Decodes a chunk: some of the devices, each in the wave that it is in for good. */
+/** Decodes a chunk of a plan: some of its devices, by wave. */
 export const taskPlanChunk = object({
   schema: integer(1),
   /** UID of the run. */
   runId: uuid,
   /** Nonce of the planner that wrote it. */
   nonce: uuid,
-  /** Counts from 0. */
+  /** Zero-based. */
   index: integer(0, TASK_PLAN_CHUNKS_MAX - 1),
   /** Devices that are released first. */
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
@@ -148,28 +150,28 @@ export const taskPlanChunk = object({
 /** A chunk of a plan. */
 export type TaskPlanChunk = Decoded<typeof taskPlanChunk>;
 
-/** Decodes the members of a manifest, without the rules between them. */
+/** Decodes the members of a manifest, without cross-field checks. */
 export const taskPlanManifestShape = object({
   schema: integer(1),
   /** UID of the run. */
   runId: uuid,
-  /** The run's name, spec and creation: what is told of it when it is deleted. */
+  /** The run's name, spec and creation time, copied for its history record in case it is deleted. */
   name: resourceName,
   spec: taskRunSpec,
   runCreatedAt: instant,
-  /** Whose chunks count; those of every other planner are ignored, and expire. */
+  /** Identifies this plan's chunks; those of other planners are ignored and expire. */
   nonce: uuid,
   operation: shortText,
   /** Devices of the plan, canaries included. */
   targets: integer(1, FLEET_SIZE_MAX),
   canaries: integer(0, FLEET_SIZE_MAX),
-  /** Devices that matched, and that have no updater with the capability. */
+  /** Matching devices that were left out. */
   incapable: integer(0),
   /** SHA-256 over the bytes of each chunk, in order. */
   chunks: list(sha256Hex, TASK_PLAN_CHUNKS_MAX, 1),
   /** When the plan was made, by the broker's clock. */
   createdAt: instant,
-  /** Creation of the run plus its deadline; every attempt of the run has it. */
+  /** The run's creation time plus its deadline, copied into every attempt. */
   expiresAt: instant,
 });
 /** The manifest of a plan. */
@@ -184,37 +186,34 @@ export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManif
   return manifest;
 });
 
-/** Why a device that matched is no target of a run; the words are those of the `Device`'s own status. */
+/** Why a matching device is not a target. The `Device` status uses the same names. */
 export const LEFT_OUT_REASONS = [
   /** Its updater does not have the capability. */
   "UpdaterTooOld",
-  /** The device had not said what its updater can do, and did not within the time that planning waits for it. */
+  /** The device did not report its updater's capabilities while planning waited for them. */
   "UpdaterUnavailable",
-  /** Nothing readable was known of the device. */
+  /** Its device info is missing or malformed. */
   "NoDeviceInfo",
-  /** Two machines answer as the device, and both would take the intent. */
+  /** Two machines use this device id, and both would act on the intent. */
   "SharedId",
 ] as const;
 /** One of {@link LEFT_OUT_REASONS}. */
 export type LeftOutReason = (typeof LEFT_OUT_REASONS)[number];
 
-/**
- * Decodes a list of devices that matched and are no targets. Each document has devices of one reason; the first one says
- * how many there are.
- */
+/** Decodes a list of matching devices that are not targets. Each document covers one reason. */
 export const taskLeftOut = object({
   schema: integer(1),
   /** UID of the run. */
   runId: uuid,
   /** Nonce of the planner that wrote it. */
   nonce: uuid,
-  /** Counts from 0. */
+  /** Zero-based. */
   index: integer(0, TASK_LEFT_OUT_DOCUMENTS_MAX - 1),
-  /** Documents with this nonce. */
+  /** The number of documents with this nonce. */
   documents: integer(1, TASK_LEFT_OUT_DOCUMENTS_MAX),
-  /** One of {@link LEFT_OUT_REASONS}, or one of a newer operator. */
+  /** One of {@link LEFT_OUT_REASONS}, or a reason added by a newer operator. */
   reason,
-  /** Devices that are canaries by their label. */
+  /** Devices labelled as canaries. */
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
   /** All other devices. */
   others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
@@ -222,10 +221,10 @@ export const taskLeftOut = object({
 /** A list of devices that were left out. */
 export type TaskLeftOut = Decoded<typeof taskLeftOut>;
 
-/** Why a run is over: as its status says, or `Deleted` for one that somebody deleted before it had ended. */
+/** Why a run is over: its status reason, or `Deleted` if it was deleted before it ended. */
 export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
 
-/** Decodes what stays of a run that has ended or was deleted. */
+/** Decodes the history record of a run that has ended or was deleted. */
 export const taskHistoryRecord = object({
   schema: integer(1),
   runId: uuid,
@@ -240,7 +239,7 @@ export const taskHistoryRecord = object({
   succeeded: integer(0),
   failed: integer(0),
   incapable: integer(0),
-  /** Results that came after the run had ended; they changed nothing. */
+  /** Results that arrived after the run ended, and did not affect its outcome. */
   lateSucceeded: integer(0),
   lateFailed: integer(0),
   createdAt: instant,
@@ -250,5 +249,5 @@ export const taskHistoryRecord = object({
   completedAt: instant,
   lastError: optional(detail),
 });
-/** What stays of a run that is over. */
+/** The history record of a run. */
 export type TaskHistoryRecord = Decoded<typeof taskHistoryRecord>;

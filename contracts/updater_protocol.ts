@@ -1,7 +1,7 @@
 /**
- * What is spoken over the updater's Unix socket. One connection carries one request: the client writes one JSON
- * document and shuts down its sending side; the server answers with one JSON document and closes. `docs/wire.md`
- * describes it for other languages.
+ * The protocol of the updater's Unix socket. Each connection carries one request: the client writes a JSON document and
+ * shuts down its sending side; the server replies with a JSON document and closes. `docs/wire.md` describes it for
+ * other languages.
  *
  * @module
  */
@@ -33,7 +33,7 @@ import {
 /** Version of the protocol. */
 export const UPDATER_PROTOCOL = 1;
 
-/** Durable phases of a transaction in the journal (`Fleet agent upgrades`, Recovery). */
+/** Durable phases of a transaction in the journal. */
 export const DURABLE_PHASES = [
   "preparing",
   "activating",
@@ -45,7 +45,7 @@ export const DURABLE_PHASES = [
 /** One of {@link DURABLE_PHASES}. */
 export type DurablePhase = (typeof DURABLE_PHASES)[number];
 
-/** Reason of the transaction that root's repair of a corrupt journal leaves: the memory of earlier attempts is gone. */
+/** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
 /** Codes of a refused request. `docs/wire.md` says what each means and what a client does next. */
@@ -88,18 +88,18 @@ const upgradeRequest = object({
   protocol: integer(1),
   request: oneOf(["upgrade"]),
   attempt: agentUpgradeAttempt,
-  /** Version compiled into the agent that asks, which is READY. */
+  /** Version compiled into the requesting agent, which is READY. */
   agentVersion: optional(version),
 });
 
-/** A request with, for an upgrade of either kind, the attempt as it came: its digest is taken over the whole document. */
+/** A request. Upgrade requests also carry the attempt as received, because its digest covers the whole document. */
 export type UpdaterRequest =
   | { readonly request: "status" }
   | {
     readonly request: "upgrade";
     readonly attempt: Decoded<typeof agentUpgradeAttempt>;
     readonly document: unknown;
-    /** Version of the agent that asks, where it says so. */
+    /** Version of the requesting agent, if it sent one. */
     readonly agentVersion?: string;
   }
   | {
@@ -108,7 +108,7 @@ export type UpdaterRequest =
     readonly document: unknown;
   };
 
-/** Decodes a request; keeps the attempt's document as it came beside the decoded one. */
+/** Decodes a request, keeping the original attempt document alongside the decoded one. */
 export const updaterRequest: Decoder<UpdaterRequest> = (value: unknown, path: string): UpdaterRequest => {
   const kind = object({ protocol: integer(1), request: oneOf(REQUESTS) })(value, path);
   if (kind.protocol !== UPDATER_PROTOCOL) {
@@ -134,12 +134,12 @@ function attemptDocument(request: unknown): unknown {
   return (request as { attempt: unknown }).attempt;
 }
 
-/** Members are added without a new schema; a newer one says that an older reader would misread the document. */
+/** Adding members needs no new schema, so a newer schema means that this reader would misread the document. */
 function checkSchema(schema: number, newest: number): void {
   if (schema > newest) throw decodeError("attempt.schema", `is ${schema}, this updater reads up to ${newest}`);
 }
 
-/** Decodes the part of the journal that a starting agent needs (`Fleet agent upgrades`, Readiness and commit). */
+/** Decodes the part of the journal that a starting agent needs. */
 export const transactionView = object({
   phase: oneOf(DURABLE_PHASES),
   attemptId: uuid,
@@ -152,7 +152,7 @@ export const transactionView = object({
 /** The part of the journal that a starting agent needs. */
 export type TransactionView = Decoded<typeof transactionView>;
 
-/** Decodes what the updater answers to `status`, and, once it is terminal, to `upgrade`. */
+/** Decodes the updater's state, returned for `status` and at the end of `upgrade`. */
 export const updaterState = object({
   /** The updater's own version. */
   updaterVersion: version,
@@ -165,18 +165,18 @@ export const updaterState = object({
   /** Null when there has been no transaction. */
   transaction: nullable(transactionView),
   /**
-   * The system upgrade that runs, or else the last one that it accepted; absent when there was none, and from an updater
-   * that is too old for one.
+   * The current or most recently accepted system upgrade; absent if there was none or the updater does not support
+   * them.
    */
   systemUpgrade: optional(systemUpgradeStatus),
-  /** Why this device cannot upgrade its system until root repairs it: its ledger cannot be trusted. */
+  /** Why the ledger cannot be trusted. System upgrades are refused until root repairs it. */
   ledgerProblem: optional(detail),
   /** Why no attempt can begin until root corrects the link that selects the agent. */
   linkProblem: optional(detail),
   /** Why no attempt can begin until the journal can be written again, as on a disk that went read-only. */
   journalProblem: optional(detail),
 });
-/** What the updater answers. */
+/** The updater's state. */
 export type UpdaterState = Decoded<typeof updaterState>;
 
 /** Decodes a refusal. */
@@ -191,7 +191,7 @@ export const updaterRefusal = object({
 /** A refusal. */
 export type UpdaterRefusal = Decoded<typeof updaterRefusal>;
 
-/** Decodes how an attempt that ran earlier ended. */
+/** Decodes the outcome of an earlier attempt. */
 export const attemptOutcome = object({
   attemptId: uuid,
   attemptDigest: sha256Hex,
@@ -199,20 +199,20 @@ export const attemptOutcome = object({
   reason: optional(reason),
   at: instant,
 });
-/** How an attempt that ran earlier ended. */
+/** The outcome of an earlier attempt. */
 export type AttemptOutcome = Decoded<typeof attemptOutcome>;
 
 const answered = object({ protocol: integer(1), ok: flag });
 const success = object({
   state: updaterState,
-  /** To `upgrade`: how its attempt ended. */
+  /** For `upgrade`: the attempt's outcome. */
   outcome: optional(attemptOutcome),
-  /** To `system-upgrade`: its attempt as the ledger has it, just accepted, under way, or ended long ago. */
+  /** For `system-upgrade`: the attempt's ledger entry, whether just accepted, in progress or long finished. */
   systemUpgrade: optional(systemUpgradeStatus),
 });
 const failure = object({ error: updaterRefusal });
 
-/** A response: the updater's state, to an upgrade with what became of its attempt, or a refusal. */
+/** A response: the updater's state, plus the attempt's outcome for an upgrade, or a refusal. */
 export type UpdaterResponse =
   | {
     readonly ok: true;
@@ -229,7 +229,7 @@ export const updaterResponse: Decoder<UpdaterResponse> = (value: unknown, path: 
 };
 
 /**
- * The document of a response.
+ * Converts a response to its wire document.
  *
  * @param response The response
  */

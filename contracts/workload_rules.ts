@@ -1,6 +1,6 @@
 /**
- * Rules of a workload that is applied now. They are stricter than its decoder, which also opens what was stored before a
- * rule was made.
+ * Checks made when a workload is applied: protected paths and overlapping ports. They are not part of the decoder, so
+ * that stored workloads stay readable.
  *
  * @module
  */
@@ -15,18 +15,13 @@ const EVERY = "every address";
  * Everything that is wrong with a decoded workload, in document order; empty when it may be applied.
  *
  * @param workload The workload
- * @param path Dotted path where it stands
+ * @param path Dotted path of the value
  */
 export function workloadProblems(workload: PodmanV0, path: string): FleetError[] {
   return [...volumeProblems(workload, path), ...portProblems(workload, path)];
 }
 
-/**
- * Volumes that would give a container what belongs to the fleet or to Podman.
- *
- * @param workload The workload
- * @param path Dotted path where it stands
- */
+/** Finds volumes that would expose the fleet's or Podman's files to a container. */
 export function volumeProblems({ containers }: PodmanV0, path: string): FleetError[] {
   return containers.flatMap(({ volumes = [] }, container) =>
     volumes.flatMap(({ source, type }, volume) => {
@@ -37,19 +32,13 @@ export function volumeProblems({ containers }: PodmanV0, path: string): FleetErr
   );
 }
 
-/**
- * What is wrong with a path that shows a protected one.
- *
- * @param source The path
- * @param exposed The protected path
- */
 export function exposureText(source: string, exposed: string): string {
   const where = source === exposed ? source : `${source} shows ${exposed}`;
   return `${where}, which no container may have: it leads to the device's login or to its sockets`;
 }
 
 function portProblems({ containers }: PodmanV0, path: string): FleetError[] {
-  /** By port, which addresses of it are taken: as the one spelling, and as they are written. */
+  /** The addresses in use on each port, both canonical and as written. */
   const taken = new Map<string, Map<string, string>>();
   return containers.flatMap(({ ports = [] }, container) =>
     ports.flatMap(({ hostIp = "", hostPort, protocol = "tcp" }, index) => {
@@ -67,13 +56,12 @@ function portProblems({ containers }: PodmanV0, path: string): FleetError[] {
   );
 }
 
-/** Sockets of Podman and of the service managers of users. */
+/** Sockets of Podman and of user service managers. */
 const SOCKET_DIRECTORIES = ["/run/podman", "/run/user"];
 
 /**
- * The folders and links of a device that no container may be given: all managed ones, and those of Podman's sockets.
- *
- * @param root Prefix of all managed paths. Default none
+ * Paths that no container may mount. Containers run as the agent's user, so the configuration would give them the
+ * device's login, and the sockets would let them reach the updater or escape the container.
  */
 export function protectedPaths(root = ""): readonly string[] {
   const { agentConfig, agentLink, agentStateDirectory, binariesDirectory, runDirectory } = managedPaths(root);
@@ -82,13 +70,12 @@ export function protectedPaths(root = ""): readonly string[] {
 }
 
 /**
- * The protected path that a container would see with a path of the device: the same one, one around it, or one below it.
+ * The protected path that mounting `path` would expose: the same path, an ancestor or a descendant.
  *
  * @param path An absolute path without `.` and `..`
- * @param guarded Protected paths. Default those of a device
  */
 export function exposedPath(path: string, guarded: readonly string[] = protectedPaths()): string | undefined {
-  // What /var/run has been since long before any system that the fleet runs on.
+  // /var/run links to /run on every supported system.
   const plain = path.replaceAll(/\/+/g, "/").replace(/^\/var\/run(?=\/|$)/, "/run");
   return guarded.find((one) => isWithin(one, plain) || isWithin(plain, one));
 }
@@ -106,8 +93,8 @@ const OCTET = "(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])";
 const IPV4 = new RegExp(`^${OCTET}(?:\\.${OCTET}){3}$`);
 
 /**
- * The one spelling of an address, for comparisons: an IPv6 address as RFC 5952 writes it, an IPv4 address as the IPv6
- * address that stands for it; undefined for what is no address.
+ * Normalizes an address for comparison: IPv6 as in RFC 5952, IPv4 as its IPv4-mapped address. Undefined if it is
+ * invalid.
  *
  * @param text An address without brackets, zone and port
  */
@@ -119,7 +106,7 @@ export function canonicalIp(text: string): string | undefined {
 
 const ALL = new Set(["::", canonicalIp("0.0.0.0")]);
 
-/** Whether a text stands for every address of a device: `0.0.0.0`, `::` in any spelling, or nothing at all. */
+/** Whether an address is the wildcard: `0.0.0.0`, `::` in any spelling, or empty. */
 export function isEveryAddress(text: string): boolean {
   return text === "" || ALL.has(canonicalIp(text));
 }

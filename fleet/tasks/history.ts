@@ -1,5 +1,5 @@
 /**
- * The record that stays of a run: of one that has ended, and of one that was deleted before it had.
+ * The history record of a run that has ended, or was deleted before it ended.
  *
  * @module
  */
@@ -12,14 +12,9 @@ import {
 } from "../../contracts/task_run.ts";
 import { runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
-/** Members of a record that count what came after the end: nothing yet. */
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
 
-/**
- * The record of an ended run; null for one that has not ended.
- *
- * @param run The run with its terminal status
- */
+/** Null for a run that has not ended. */
 export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryRecord | null {
   if (status?.completedAt === undefined || status.reason === undefined || status.expiresAt === undefined) return null;
   const { canaries, completedAt, expiresAt, failed, incapable, lastError, phase, reason, released } = status;
@@ -45,12 +40,7 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
   });
 }
 
-/**
- * The record of a run that was deleted before it had a plan: no device has heard of it.
- *
- * @param run The run as it was seen last
- * @param deletedAtMs When it was found deleted, in ms
- */
+/** The record of a run deleted before it had a plan, and so before any device was involved. */
 export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistoryRecord {
   const { metadata, spec, status } = run;
   return defined({
@@ -74,21 +64,14 @@ export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistory
   });
 }
 
-/** Where the devices of a deleted run stood. */
 export interface DeletedRunFacts {
   readonly deletedAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** The latest error; absent for none. */
   readonly lastError?: string | undefined;
 }
 
-/**
- * The record of a run that was deleted while it ran. Its plan says whose it was, so that any operator can write it.
- *
- * @param manifest The frozen plan
- * @param facts Where its devices stood
- */
+/** Needs only the plan, so even an operator that never saw the run can write it. */
 export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
   const { canaries, deletedAtMs, lastError, others } = facts;
   return defined({
@@ -113,24 +96,14 @@ export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRu
   });
 }
 
-/**
- * From when on a result is late for a run, in ms: the deadline, or the end where that came first.
- *
- * @param times Deadline of the run, and its end once it is over
- */
+/** Results are late from the deadline or the end of the run, whichever comes first. */
 export function lateFromMs(
   { expiresAt, completedAt = expiresAt }: { readonly completedAt?: string | undefined; readonly expiresAt: string },
 ): number {
   return Math.min(Date.parse(completedAt), Date.parse(expiresAt));
 }
 
-/**
- * Whether a record knows more than the one that is stored. Late results only ever become more; a run that was taken for
- * deleted may come back with its store, and end.
- *
- * @param record The record
- * @param stored What is stored
- */
+/** Late counts only grow. A run presumed deleted may also return with a restored store, and then end. */
 export function isNewerRecord(record: TaskHistoryRecord, stored: TaskHistoryRecord): boolean {
   if (stored.reason === "Deleted" && record.reason !== "Deleted") return true;
   return record.lateSucceeded > stored.lateSucceeded || record.lateFailed > stored.lateFailed;

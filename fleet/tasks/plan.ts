@@ -1,6 +1,5 @@
 /**
- * The frozen plan as documents and back (DESIGN 7, Plan): chunks of bounded size, and a manifest that names them by
- * digest.
+ * Encodes and loads a frozen plan: size-limited chunks, a manifest that lists their digests, and the devices left out.
  *
  * @module
  */
@@ -23,45 +22,36 @@ import type { KvBucket } from "../../lib/bus/port.ts";
 import { workloadOf } from "./registry.ts";
 import type { LeftOutDevice, RunTargets } from "./targets.ts";
 
-/** A frozen plan. */
 export interface TaskPlan {
   readonly manifest: TaskPlanManifest;
   readonly canaries: readonly string[];
   readonly others: readonly string[];
 }
 
-/** What a plan is frozen from. */
 export interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;
-  /** The planner's own, so that two of them never write one key. */
+  /** Unique per planning try, so that two planners never write the same key. */
   readonly nonce: string;
   readonly targets: Pick<RunTargets, "canaries" | "others"> & {
-    /** Devices that were left out. */
     readonly incapable: number;
   };
-  /** When the plan is made, by the broker's clock, in ms. */
+  /** By the broker's clock. */
   readonly createdAtMs: number;
-  /** The run's deadline, in ms. */
   readonly expiresAtMs: number;
 }
 
-/** A chunk as it is written. */
 export interface PlanChunkDocument {
   readonly key: string;
   readonly bytes: Uint8Array;
 }
 
-/** A plan as it is written: the chunks in any order, the manifest after them all. */
+/** The chunks may be written in any order; the manifest must come last. */
 export interface PlanDocuments {
   readonly chunks: readonly PlanChunkDocument[];
   readonly manifest: TaskPlanManifest;
 }
 
-/**
- * Makes the documents of a plan.
- *
- * @param input Its targets, at least one
- */
+/** Requires at least one target. */
 export function planDocuments(input: PlanInput): PlanDocuments {
   const { createdAtMs, expiresAtMs, nonce, run: { metadata, spec }, targets: { canaries, incapable, others } } = input;
   const runId = metadata.uid;
@@ -101,29 +91,28 @@ export function planDocuments(input: PlanInput): PlanDocuments {
   };
 }
 
-/** Puts the chunks of a manifest together again, one after the other. */
+/** Reassembles a plan from its chunks and verifies them against the manifest. */
 export class PlanReader {
   readonly #manifest: TaskPlanManifest;
   readonly #canaries: string[] = [];
   readonly #others: string[] = [];
   #read = 0;
 
-  /** @param manifest What the chunks must agree with */
   constructor(manifest: TaskPlanManifest) {
     this.#manifest = manifest;
   }
 
-  /** Keys of the chunks, in the order in which they are taken. */
+  /** The chunks' keys, in the order that {@link add} expects. */
   get keys(): string[] {
     const { chunks, nonce, runId } = this.#manifest;
     return chunks.map((_, index) => planChunkKey(runId, nonce, index));
   }
 
   /**
-   * Takes the next chunk.
+   * Adds the next chunk.
    *
-   * @param bytes What stands under its key; null for nothing
-   * @param intern Makes equal ids one text in memory. Default keeps them as they came
+   * @param bytes Null if the chunk is missing
+   * @param intern Returns an equal string that is already in memory
    * @throws {FleetError} `E_TASK_PLAN_LOST` when it is not the chunk that the manifest names
    */
   add(bytes: Uint8Array | null, intern: (id: string) => string = (id) => id): void {
@@ -137,9 +126,9 @@ export class PlanReader {
   }
 
   /**
-   * The plan, once all chunks were taken.
+   * Call it after adding every chunk.
    *
-   * @throws {FleetError} `E_TASK_PLAN_LOST` when the manifest counts other devices
+   * @throws {FleetError} `E_TASK_PLAN_LOST` when the manifest's counts differ
    */
   plan(): TaskPlan {
     const { canaries, targets } = this.#manifest;
@@ -150,21 +139,14 @@ export class PlanReader {
   }
 }
 
-/** Whose devices were left out. */
 export interface LeftOutList {
   readonly runId: string;
-  /** The planner's own. */
   readonly nonce: string;
-  /** Whether a manifest will tell the nonce; a run that fails while it is planned has none. */
+  /** Whether a manifest will record the nonce. A run that fails during planning has none. */
   readonly isPlanned: boolean;
 }
 
-/**
- * Makes the documents about left out devices, the first one last: who finds it finds all.
- *
- * @param list Whose they are
- * @param devices The devices, in order
- */
+/** Returns the documents in writing order, index 0 last, so that a reader who finds it finds them all. */
 export function leftOutDocuments(
   { isPlanned, nonce, runId }: LeftOutList,
   devices: readonly LeftOutDevice[],
@@ -192,11 +174,6 @@ export function leftOutDocuments(
   }).reverse();
 }
 
-/**
- * The devices of such a document.
- *
- * @param document The document
- */
 export function leftOutDevices({ canaries, others, reason }: TaskLeftOut): LeftOutDevice[] {
   return [
     ...canaries.map((id) => ({ id, isCanary: true, reason })),
@@ -207,7 +184,7 @@ export function leftOutDevices({ canaries, others, reason }: TaskLeftOut): LeftO
 /**
  * Reads the manifest of a run; null when there is none.
  *
- * @throws {FleetError} `E_TASK_PLAN_LOST` when it cannot be read; as the bucket does
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when it is malformed, or the bucket's error
  */
 export async function loadManifest(plans: KvBucket, runId: string): Promise<TaskPlanManifest | null> {
   const entry = await plans.get(runKey(runId));
@@ -220,10 +197,8 @@ export async function loadManifest(plans: KvBucket, runId: string): Promise<Task
 /**
  * Reads the plan of a run; null when there is none.
  *
- * @param plans The bucket `task-plan`
- * @param runId UID of the run
- * @param intern Makes equal ids one text in memory
- * @throws {FleetError} `E_TASK_PLAN_LOST` when it cannot be read back whole; as the bucket does
+ * @param intern Returns an equal string that is already in memory
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when it is incomplete or malformed, or the bucket's error
  */
 export async function loadPlan(
   plans: KvBucket,
@@ -242,12 +217,10 @@ export async function loadPlan(
 }
 
 /**
- * Reads the devices that a run has left out; null when nobody wrote them down, as operators did before there was a list.
+ * Reads the devices that a run left out. Null when there is no list, which older operators do not write.
  *
- * @param plans The bucket `task-plan`
- * @param runId UID of the run
- * @param manifest Its frozen plan; null for a run that has failed while it was planned
- * @throws {FleetError} `E_TASK_PLAN_LOST` when they cannot be read back whole; as the bucket does
+ * @param manifest Null for a run that failed during planning
+ * @throws {FleetError} `E_TASK_PLAN_LOST` when the list is incomplete or malformed, or the bucket's error
  */
 export async function loadLeftOut(
   plans: KvBucket,

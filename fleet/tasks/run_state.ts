@@ -1,5 +1,5 @@
 /**
- * What a run does next (DESIGN 7, Phase and Release of intents): pure, in the order in which the checks decide.
+ * Pure functions that decide a run's next step and build its status.
  *
  * @module
  */
@@ -18,48 +18,40 @@ import {
 } from "../../contracts/task_run.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 
-/** Waves of a run, in the order in which they are released. */
+/** Canaries are released first. */
 export type Wave = "canaries" | "others";
 
-/** Where the devices of a wave stand. Results that came too late are in neither count. */
+/** Late results count as neither succeeded nor failed. */
 export interface WaveCounts {
   readonly targets: number;
-  /** Devices that have got their intent, ended ones included. */
+  /** Devices that were given an intent, including those that have finished. */
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
 }
 
-/** What a running run is decided on. */
 export interface RunFacts {
-  /** The broker's clock, in ms. */
+  /** By the broker's clock. */
   readonly nowMs: number;
-  /** The run's deadline, in ms. */
   readonly expiresAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
 }
 
-/** What a running run does next. */
 export type RunDecision =
   | { readonly kind: "complete" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason }
-  /** Intents for the devices of a wave that have none. */
+  /** Write the wave's remaining intents. */
   | { readonly kind: "release"; readonly wave: Wave }
-  /** Nothing until a result comes, or the deadline. */
+  /** Wait for a result or the deadline. */
   | { readonly kind: "wait"; readonly untilMs: number };
 
-/**
- * Decides what a running run does next.
- *
- * @param facts Where its devices stand
- */
 export function decideRun({ canaries, expiresAtMs, nowMs, others }: RunFacts): RunDecision {
   // The first canary that fails stops the run, whatever else is under way.
   if (canaries.failed > 0) return { kind: "fail", reason: "CanaryFailed" };
   const failed = others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
-  // Before the deadline is looked at: results that came in time count, also when they are looked at after it.
+  // This precedes the deadline check: results that arrived in time count even if they are read later.
   if (ended === canaries.targets + others.targets) {
     return failed === 0 ? { kind: "complete" } : { kind: "fail", reason: "DevicesFailed" };
   }
@@ -71,99 +63,81 @@ export function decideRun({ canaries, expiresAtMs, nowMs, others }: RunFacts): R
   return { kind: "wait", untilMs: expiresAtMs };
 }
 
-/** What is known of a run that has no plan. */
 export interface PlanningFacts {
   readonly nowMs: number;
   readonly expiresAtMs: number;
-  /** Targets that were found; null while they could not be looked for. */
+  /** Null until the targets have been gathered. */
   readonly targets: number | null;
-  /** Most targets of a plan. */
   readonly targetsMax: number;
-  /** Whether a device that is a canary by its label cannot do it. Default false */
+  /** Whether a device labelled as a canary had to be left out. */
   readonly lacksCanary?: boolean;
-  /** Whether devices that matched may yet say that they can do it. Default false */
+  /** Whether some matching devices have yet to report their capabilities. */
   readonly isUnsettled?: boolean;
 }
 
-/** What a run without a plan does next. */
 export type PlanningDecision =
   | { readonly kind: "freeze" }
   | { readonly kind: "retry" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason };
 
-/**
- * Decides what a run without a plan does next. That nothing is known is never "no targets" (`Fleet tasks`, Placement).
- *
- * @param facts What is known
- */
+/** Unknown targets are never treated as "no targets". */
 export function decidePlanning(
   { expiresAtMs, isUnsettled = false, lacksCanary = false, nowMs, targets, targetsMax }: PlanningFacts,
 ): PlanningDecision {
   if (nowMs >= expiresAtMs) return { kind: "fail", reason: "DeadlineExceeded" };
   if (targets === null || isUnsettled) return { kind: "retry" };
   if (targets === 0) return { kind: "fail", reason: "NoTargets" };
-  // Every canary must succeed before the others go, and this one never will (`Fleet tasks`, Canary release).
+  // Every canary must succeed before the others start, and this one never will.
   if (lacksCanary) return { kind: "fail", reason: "CanaryIncapable" };
   return targets > targetsMax ? { kind: "fail", reason: "TooManyTargets" } : { kind: "freeze" };
 }
 
 /**
- * Whether the group source still authorizes a device for a run. Labels are not looked at: what was frozen stays
- * (DESIGN 7, Phase).
+ * Whether a device is still authorized for a run. Labels no longer matter once the plan is frozen.
  *
- * @param allowedGroups Groups of the run
- * @param groups Groups of the device now; null when the device is gone
+ * @param groups Null when the device is gone
  */
 export function isAuthorized(allowedGroups: readonly string[], groups: readonly string[] | null): boolean {
   return groups !== null && allowedGroups.some((group) => groups.includes(group));
 }
 
 /**
- * What a run is doing that no {@link TaskRunReason} names. Only the condition `Complete` says it: a status with a reason
- * that is not in their list could not be read by operators and `fleetctl`s of before.
+ * Steps that have no {@link TaskRunReason}. They appear only in the `Complete` condition, because older operators and
+ * `fleetctl` cannot decode a status with an unknown reason.
  */
 export const RUN_STEPS = [
-  /** Planning waits for what the updaters of some devices can do. */
+  /** Planning is waiting for some updaters to report their capabilities. */
   "WaitingForUpdaters",
-  /** Targets of the present wave are getting their intents. */
+  /** The current wave's intents are being written. */
   "Releasing",
 ] as const;
-/** One of {@link RUN_STEPS}. */
 export type RunStep = (typeof RUN_STEPS)[number];
 
-/** What the status of a run is made of. */
 export interface RunStatusFacts {
   readonly nowMs: number;
   readonly generation: number;
   readonly spec: TaskRunSpec;
   readonly phase: TaskRunPhase;
   readonly reason: TaskRunReason | RunStep;
-  /** What planning waits for, for people. Default that there is no plan. */
+  /** The condition's message during planning. */
   readonly waitsFor?: string;
-  /** The run's deadline, in ms. */
   readonly expiresAtMs: number;
   /** Absent before the plan is frozen. */
   readonly manifest?: TaskPlanManifest | undefined;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** Of planning, where there is no plan to count it. */
+  /** Used when there is no manifest. */
   readonly incapable?: number;
-  /** The latest error that still says something of the run; absent for none. */
+  /** The latest error that is still relevant. */
   readonly lastError?: string | undefined;
 }
 
-/**
- * Makes the next status.
- *
- * @param previous What was written last
- * @param facts What is known now
- */
 export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunStatusFacts): TaskRunStatus {
   const { canaries, expiresAtMs, lastError, manifest, nowMs, others, phase, reason } = facts;
   const targets = canaries.targets + others.targets;
   const succeeded = canaries.succeeded + others.succeeded;
   const released = canaries.released + others.released;
-  // A run that ended for its deadline: who was told and has not succeeded has failed it.
+  // After a timeout, every released device that has not succeeded counts as failed.
   const failed = isTimeout(reason) ? released - succeeded : canaries.failed + others.failed;
   return defined({
     phase,
@@ -192,12 +166,6 @@ function isReason(reason: TaskRunReason | RunStep): reason is TaskRunReason {
   return TASK_RUN_REASONS.includes(reason as TaskRunReason);
 }
 
-/**
- * What a running run is doing.
- *
- * @param canaries Where its canaries stand
- * @param others Where its other targets stand
- */
 export function runningReason(canaries: WaveCounts, others: WaveCounts): TaskRunReason | RunStep {
   if (canaries.released < canaries.targets) return "Releasing";
   if (canaries.succeeded < canaries.targets) return "CanariesReleased";
@@ -218,11 +186,6 @@ function completeCondition({ phase, reason, waitsFor }: RunStatusFacts, counts: 
   return { type: "Complete", status, reason, message };
 }
 
-/**
- * The deadline of a run, in ms: its creation plus `deadlineSeconds` (DESIGN 7).
- *
- * @param run The run
- */
 export function runDeadlineMs({ metadata, spec }: Pick<TaskRun, "metadata" | "spec">): number {
   return Date.parse(metadata.creationTimestamp) + spec.deadlineSeconds * 1_000;
 }

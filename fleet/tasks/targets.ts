@@ -1,5 +1,5 @@
 /**
- * Which devices a run is frozen on (`Fleet tasks`, Placement): authorized, selected, and with an updater that can do it.
+ * Which devices a run targets (authorized, selected and capable), and the state of each target.
  *
  * @module
  */
@@ -8,41 +8,36 @@ import { CANARY_LABEL, CANARY_VALUE, type LeftOutReason, type TaskRunSpec } from
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** Why it is not known what an updater can do. Nobody may take that for an updater that cannot. */
+/** Why an updater's capabilities are unknown, which is not the same as lacking one. */
 export type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId">;
 
-/** What planning looks at, of one device. */
 export interface TargetCandidate {
   readonly id: string;
-  /** Groups that authorize it now. */
   readonly groups: readonly string[];
-  /** Labels of the device, `device-id` included. */
+  /** Includes `device-id`. */
   readonly labels: Readonly<Record<string, string>>;
-  /** What its updater said that it can do, or why that is not known. */
   readonly capabilities: readonly string[] | UnknownUpdater;
-  /** Whether two machines answer as the device: both would take the intent. Default no */
+  /** Two machines use this device id, and both would act on the intent. */
   readonly hasSharedId?: boolean;
 }
 
-/** What a run is to a device. */
 export type TargetRole =
-  /** Released first. */
   | "canary"
   | "other"
-  /** It matched, and is left out. */
+  /** The device matches but is left out. */
   | LeftOutReason
-  /** It did not match. */
+  /** The device does not match. */
   | "unplaced";
 
-/** A device that matched, and is no target. */
+/** A device that matches but is not a target. */
 export interface LeftOutDevice {
   readonly id: string;
   readonly isCanary: boolean;
-  /** One of `LEFT_OUT_REASONS`, or one of a newer operator. */
+  /** One of `LEFT_OUT_REASONS`, or a reason added by a newer operator. */
   readonly reason: string;
 }
 
-/** Targets of a run, each list in order of id, so that every planner makes the same of the same fleet. */
+/** Each list is sorted by id, so that every planner produces the same plan for the same fleet. */
 export interface RunTargets {
   readonly canaries: readonly string[];
   readonly others: readonly string[];
@@ -50,11 +45,10 @@ export interface RunTargets {
 }
 
 /**
- * What is known of what a device's updater can do.
+ * The best available knowledge of an updater's capabilities.
  *
- * @param reported What the device's info says of it; an agent that has just started has not asked its updater yet
- * @param kept What the device's status keeps of it
- * @param hasInfo Whether there is an info that can be read
+ * @param reported From the device info; an agent that has just started may not have asked its updater yet
+ * @param kept From the device's status
  */
 export function knownCapabilities(
   reported: readonly string[] | undefined,
@@ -64,21 +58,10 @@ export function knownCapabilities(
   return reported ?? kept ?? (hasInfo ? "UpdaterUnavailable" : "NoDeviceInfo");
 }
 
-/**
- * Whether an updater can upgrade the system.
- *
- * @param capabilities What is known of it
- */
 export function isCapable(workload: TaskWorkload, capabilities: TargetCandidate["capabilities"]): boolean {
   return typeof capabilities !== "string" && capabilities.includes(workload.capability);
 }
 
-/**
- * What a run is to one device.
- *
- * @param spec Who may be placed
- * @param device The device
- */
 export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRole {
   const { capabilities } = device;
   if (!place(spec, device).placed) return "unplaced";
@@ -92,19 +75,17 @@ function isCanary({ labels }: TargetCandidate): boolean {
   return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
 }
 
-/** Gathers the targets of a run, device by device, so that a fleet need not be held twice. */
+/** Collects targets one device at a time, to avoid a second copy of the fleet. */
 export class TargetCollector {
   readonly #spec: TaskRunSpec;
   readonly #canaries: string[] = [];
   readonly #others: string[] = [];
   readonly #leftOut: LeftOutDevice[] = [];
 
-  /** @param spec Who may be placed */
   constructor(spec: TaskRunSpec) {
     this.#spec = spec;
   }
 
-  /** Takes a device. */
   add(device: TargetCandidate): void {
     const role = targetRole(this.#spec, device);
     if (role === "canary") this.#canaries.push(device.id);
@@ -112,7 +93,6 @@ export class TargetCollector {
     else if (role !== "unplaced") this.#leftOut.push({ id: device.id, isCanary: isCanary(device), reason: role });
   }
 
-  /** The targets so far. */
   targets(): RunTargets {
     return {
       canaries: this.#canaries.sort(),
@@ -122,41 +102,32 @@ export class TargetCollector {
   }
 }
 
-/** How a target stands in its run. */
 export const TASK_TARGET_STATES = [
-  /** It was never released. */
+  /** Never released. */
   "waiting",
-  /** It was released and has not said anything; its intent was taken back, or is gone for its age. */
+  /** Released, but its intent was withdrawn or expired before it reported anything. */
   "withdrawn",
-  /** It has its intent, and has not said anything of it. */
+  /** Has an intent and has not reported on it. */
   "unanswered",
-  /** It has accepted the attempt. */
+  /** Has accepted the attempt. */
   "running",
   "succeeded",
   "failed",
-  /** It ended when the run was over, or at its deadline or after it: no count of the run has its result. */
+  /** Finished after the run ended or reached its deadline, so the run's counts exclude its result. */
   "late",
 ] as const;
-/** One of {@link TASK_TARGET_STATES}. */
 export type TaskTargetState = (typeof TASK_TARGET_STATES)[number];
 
-/** What stands in the buckets of one target. */
 export interface TaskTargetFacts<Status = unknown> {
   readonly deviceId: string;
   readonly runId: string;
   readonly hasIntent: boolean;
-  /** Whether it has ever got an intent, as far as anybody knows. */
+  /** Whether it is known to have had an intent. */
   readonly wasReleased: boolean;
-  /** What it says, and when the broker received it, in ms; null for nothing that can be read. */
+  /** Null when it is missing or malformed. */
   readonly status: { readonly value: Status; readonly receivedAtMs: number } | null;
 }
 
-/**
- * The state of a target.
- *
- * @param facts What stands in the buckets
- * @param lateFromMs From then on a result is late, in ms
- */
 export function taskTargetState<Status>(
   workload: TaskWorkload<Status>,
   facts: TaskTargetFacts<Status>,

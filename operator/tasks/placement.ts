@@ -1,6 +1,8 @@
 /**
- * Gathers the targets of a run from what the stores hold once the run is there. A watch may lag, and a canary that was
- * named before the run must be one: without it everybody goes at once.
+ * Which devices a run may touch: its targets at planning, and their authorization at release.
+ *
+ * Neither trusts the caches alone. A watch can lag, and missing a canary that was labelled just before the run would
+ * upgrade every device at once.
  *
  * @module
  */
@@ -31,11 +33,9 @@ export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket">;
 
 /**
- * Gathers the targets of a run.
+ * Gathers a run's targets as of a revision no older than the run.
  *
- * @param context What it reads
- * @param run The run
- * @throws {FleetError} when the groups of a device that the selector takes, or may take, cannot be known; as the stores do
+ * @throws {FleetError} {@link GROUPS_UNKNOWN} for a device that the selector may match, or the store's error
  */
 export async function gatherTargets(context: PlacementContext, run: TaskRun): Promise<RunTargets> {
   const { fleet, groups } = context;
@@ -66,7 +66,7 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     } catch (error) {
       throw groupsUnknown(id, error);
     }
-    // Whom its updater would leave out is asked for once more: what it can do may be news that this operator has not got.
+    // Before leaving a device out, reread its info: the cached capabilities may be stale.
     if (isCapable(workload, capabilities) || !place(spec, found).placed) collector.add(found);
     else unsure.push(found);
   }
@@ -79,7 +79,6 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
   return collector.targets();
 }
 
-/** A device with what its info says now. */
 async function withCurrentInfo(
   { bucket }: PlacementContext,
   found: TargetCandidate,
@@ -91,13 +90,13 @@ async function withCurrentInfo(
   return { ...found, capabilities: knownCapabilities(info?.updater?.capabilities, kept, info !== null) };
 }
 
-/** The devices that the labels of a run take, as the store holds them: what the watch has told, and what it has not yet. */
+/** The devices that match the run's labels: the cache, plus the store's changes since. */
 async function selectedDevices(
   { fleet, store }: PlacementContext,
   { metadata: { resourceVersion }, spec: { targetSelector } }: TaskRun,
 ): Promise<ReadonlyMap<string, Device>> {
   const selected = new Map<string, Device>();
-  // It fails closed: nobody is selected.
+  // Unsupported selectors fail closed.
   if (targetSelector.matchExpressions !== undefined) return selected;
   const since = fleet.watchedVersion;
   const changed = new Map<string, Pick<DeviceRecord, "device" | "deviceProblem">>();
@@ -108,9 +107,9 @@ async function selectedDevices(
   });
   const onlyId = targetSelector.matchLabels?.[DEVICE_ID_LABEL];
   const take = (id: string, { device, deviceProblem }: Pick<DeviceRecord, "device" | "deviceProblem">): void => {
-    // Only the id is known of it. It may be the canary without which everybody goes at once.
+    // A malformed device's labels are unknown, and it may be a canary.
     if (deviceProblem !== null && (onlyId ?? id) === id) throw groupsUnknown(id, new Error(deviceProblem));
-    // Devices that the labels leave out need not be asked for: a source that fails for them must not stop the run.
+    // Filter by labels first, so that a group lookup that fails for an unrelated device cannot block the run.
     if (device !== null && labelsMatch(targetSelector, device.metadata.labels ?? {})) selected.set(id, device);
   };
   for (const id of since === null ? [] : fleet.deviceIds) {
@@ -128,9 +127,9 @@ export function hasReportedCapabilities({ fleet }: PlacementContext, deviceId: s
 }
 
 /**
- * Whether a run may be released to a device, as far as the watches have told: that costs no request.
+ * Checks authorization against the caches, without a request.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN} when that cannot be known, whatever the cause
+ * @throws {FleetError} {@link GROUPS_UNKNOWN}
  */
 export async function seemsAuthorized(
   { fleet, groups }: PlacementContext,
@@ -144,10 +143,9 @@ export async function seemsAuthorized(
 }
 
 /**
- * As {@link seemsAuthorized}, for the moment before an intent or the end of a run: store and source of groups are read,
- * since a watch that lags or was lost goes on telling of what was before.
+ * Checks authorization against the store and the group source, as required before writing an intent or ending a run.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN} also while watch and store do not agree: either may be the one that lags
+ * @throws {FleetError} {@link GROUPS_UNKNOWN}, also while cache and store disagree, since either may be stale
  */
 export async function isAuthorizedNow(
   context: PlacementContext,
@@ -166,7 +164,7 @@ export async function isAuthorizedNow(
   throw groupsUnknown(deviceId, new Error("they have changed, and not everybody knows it yet"));
 }
 
-/** Groups of a device; null for one that is not there any more. */
+/** Null for a deleted device. */
 async function groupsOf(
   answers: GroupAnswers,
   device: Device | null,
@@ -179,7 +177,6 @@ async function groupsOf(
   }
 }
 
-/** The error of {@link GROUPS_UNKNOWN}. */
 function groupsUnknown(whose: string, cause: unknown): FleetError {
   return new FleetError(`Cannot know the groups of ${whose}`, {
     code: GROUPS_UNKNOWN,

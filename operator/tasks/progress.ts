@@ -117,12 +117,11 @@ export class RunProgress {
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
   readonly #counts: Readonly<Record<Wave, Counts>>;
-  /** Before it, every device of the wave is released. */
+  /** Every device of the wave before this index has been released. */
   readonly #cursor: Record<Wave, number>;
   #latestError: RunError | null = null;
   #lastResultMs = 0;
 
-  /** @param plan The frozen plan */
   constructor(plan: TaskPlan) {
     this.#plan = plan;
     for (const id of plan.canaries) this.#index.set(id, this.#index.size);
@@ -148,30 +147,22 @@ export class RunProgress {
     return this.#lastResultMs;
   }
 
-  /** How a device stands; undefined for one that is no target. */
+  /** Undefined for a device that is not a target. */
   stateOf(deviceId: string): (typeof TARGET_STATES)[number] | undefined {
     const index = this.#index.get(deviceId);
     return index === undefined ? undefined : TARGET_STATES[this.#states[index] ?? WAITING];
   }
 
-  /** Whether a result of the device has come, late ones included. */
+  /** Whether the device has reported a result, even a late one. */
   hasEnded(deviceId: string): boolean {
     const state = this.stateOf(deviceId);
     return state === "late" || state === "succeeded" || state === "failed";
   }
 
-  /** Takes that a device has its intent. */
   release(deviceId: string): void {
     this.#move(deviceId, RELEASED);
   }
 
-  /**
-   * Takes what a device's status says.
-   *
-   * @param deviceId The device
-   * @param result What it says
-   * @param receivedAtMs When the broker received it, in ms
-   */
   take(deviceId: string, result: TaskResult, receivedAtMs: number): void {
     if (result.kind === "ignored") return;
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;
@@ -206,7 +197,7 @@ export class RunProgress {
     const index = this.#index.get(deviceId);
     if (index === undefined) return false;
     const from = this.#states[index] ?? WAITING;
-    // A result is final, a late one too: the device has ended once and for all.
+    // A result is final, even a late one.
     if (from >= to || from >= LATE) return false;
     this.#states[index] = to;
     const counts = this.#counts[index < this.#plan.canaries.length ? "canaries" : "others"];
@@ -224,6 +215,6 @@ function stateAfter(result: ValidResult): number {
 }
 
 function isLater(a: RunError, b: RunError): boolean {
-  // The id decides between equal times, so that every operator names the same device.
+  // Ties are broken by id, so that every operator names the same device.
   return a.receivedAtMs === b.receivedAtMs ? a.deviceId > b.deviceId : a.receivedAtMs > b.receivedAtMs;
 }
