@@ -37,8 +37,8 @@ Deno.test("agentConfig names every error at once", () => {
     "podman.socket: is not an absolute path",
     'logLevel: is "loud", must be one of debug, info, warn, error',
     "bounds.natsRetryWindowMs: is 180001, must be from 1 to 180000",
-    "nats.port: is not known here, known are servers, user, passwordFile, tokenFile, credentialsFile, caFile",
-    "extra: is not known here, known are deviceId, nats, root, podman, logLevel, bounds",
+    "nats.port: is unknown, expected one of servers, user, passwordFile, tokenFile, credentialsFile, caFile",
+    "extra: is unknown, expected one of deviceId, nats, root, podman, logLevel, bounds",
   ]);
 });
 

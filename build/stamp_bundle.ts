@@ -22,7 +22,7 @@ const VERSION_REGEXP = /^[0-9A-Za-z][0-9A-Za-z.+-]{0,63}$/;
 /**
  * Gives the bundle with version and form compiled in.
  *
- * @throws {Error} when the version has other characters than a semantic version, or the placeholders are not there
+ * @throws {Error} when the version has characters other than a semantic version, or the placeholders are not there
  * exactly once: the program would report a version that it was not built as.
  */
 export function stampBundle(bundle: string, version: string, form: BuildForm): string {

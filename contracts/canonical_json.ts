@@ -24,7 +24,7 @@ function canonicalError(trail: Trail, problem: string): FleetError {
  *
  * @param value What `JSON.parse` can return, nested at most {@link JSON_DEPTH_MAX} levels
  * @throws {FleetError} `E_CANONICAL` with the field, for a number that is not finite, a lone surrogate, `undefined` (as
- * a member too), any other value that JSON does not have, or nesting (cycles included) past the bound
+ * a member too), any other value that JSON cannot represent, or nesting (cycles included) past the bound
  *
  * @example
  * ```ts
@@ -54,7 +54,7 @@ function write(value: unknown, trail: Trail): string {
       }
       return Array.isArray(value) ? writeList(value, trail) : writeObject(value, trail);
     default:
-      throw canonicalError(trail, `is of type ${typeof value}, which JSON does not have`);
+      throw canonicalError(trail, `is of type ${typeof value}, which JSON cannot represent`);
   }
 }
 
@@ -78,7 +78,7 @@ function writeList(items: readonly unknown[], trail: Trail): string {
 function writeObject(source: object, trail: Trail): string {
   const prototype: unknown = Object.getPrototypeOf(source);
   if (prototype !== Object.prototype && prototype !== null) {
-    throw canonicalError(trail, "is an instance of a class, which JSON does not have");
+    throw canonicalError(trail, "is an instance of a class, which JSON cannot represent");
   }
   let text = "{";
   // The default sort compares UTF-16 code units, which is the order of RFC 8785, 3.2.3.

@@ -97,7 +97,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalJson() refuses what JSON does not have, with the field",
+  name: "canonicalJson() refuses what JSON cannot represent, with the field",
   permissions: "none",
   fn() {
     refused(undefined, "document", "is of type undefined");

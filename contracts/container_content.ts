@@ -5,6 +5,7 @@
  * @module
  */
 import { canonicalJson } from "./canonical_json.ts";
+import { defined } from "./defined.ts";
 import {
   CONTAINER_STOP_DEFAULT_S,
   HEALTH_INTERVAL_DEFAULT_S,
@@ -85,10 +86,7 @@ export function containerContent(container: WorkloadContainer): ContainerContent
     })),
     restartPolicy: container.restartPolicy ?? "always",
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
-    ...(entrypoint === undefined ? {} : { entrypoint }),
-    ...(command === undefined ? {} : { command }),
-    ...(user === undefined ? {} : { user }),
-    ...(networkMode === undefined ? {} : { networkMode }),
+    ...defined({ entrypoint, command, user, networkMode }),
     ...laterContent(container),
   };
 }

@@ -24,7 +24,7 @@ import { type FleetError, isFleetError } from "./errors.ts";
  * assertEquals(problems, [
  *   "port: is 0, must be from 1 to 65535",
  *   "retries: is missing",
- *   "retris: is not known here, known are port, retries",
+ *   "retris: is unknown, expected one of port, retries",
  * ]);
  * ```
  */
@@ -41,7 +41,7 @@ export function decodeProblems(decoder: Decoder<unknown>, value: unknown, path =
  */
 export function unknownProblems(decoder: Decoder<unknown>, value: unknown, path = ""): FleetError[] {
   return unknownMembers(decoder, value, path).map((member) =>
-    decodeError(member.path.slice(0, 256), `is not known here, known are ${member.known.join(", ")}`)
+    decodeError(member.path.slice(0, 256), `is unknown, expected one of ${member.known.join(", ")}`)
   );
 }
 

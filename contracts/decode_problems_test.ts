@@ -19,8 +19,8 @@ Deno.test("decodeProblems() names every member that is wrong, missing or unknown
     "c.d: is 3, must be from 1 to 2",
     "c.e: is missing",
     "o: must be true or false, not null",
-    "c.f: is not known here, known are d, e",
-    "z: is not known here, known are a, b, c, o",
+    "c.f: is unknown, expected one of d, e",
+    "z: is unknown, expected one of a, b, c, o",
   ]);
 });
 

@@ -88,6 +88,6 @@ function textOf(thrown: unknown): string {
   try {
     return String(thrown);
   } catch {
-    return "a thrown value without a text";
+    return "an unprintable thrown value";
   }
 }

@@ -21,7 +21,7 @@ pure("FleetError: defaults, and what is given", () => {
   assert(FAILURE_CLASSES.includes(full.failureClass));
 });
 
-pure("isFleetError() tells by class and code", () => {
+pure("isFleetError() matches by class and code", () => {
   const error = new FleetError("m", { code: "E_X" });
   assert(isFleetError(error));
   assert(isFleetError(error, "E_X"));
@@ -41,12 +41,12 @@ pure("errorText() gives one line for anything that can be thrown", () => {
     [7, "7"],
     [Symbol("s"), "Symbol(s)"],
     [{ a: 1 }, "[object Object]"],
-    [Object.create(null), "a thrown value without a text"],
+    [Object.create(null), "an unprintable thrown value"],
     [{
       toString: () => {
         throw new Error("no");
       },
-    }, "a thrown value without a text"],
+    }, "an unprintable thrown value"],
   ];
   for (const [thrown, text] of cases) assertEquals(errorText(thrown), text);
 });

@@ -74,7 +74,7 @@ export const instant: Decoder<string> = text({
   check: (value) => {
     const time = new Date(value);
     // The runtime accepts 30 February and 24:00, and rolls them over to another day.
-    return Number.isNaN(time.getTime()) || time.toISOString() !== value ? "is not a time that exists" : undefined;
+    return Number.isNaN(time.getTime()) || time.toISOString() !== value ? "is not a valid date and time" : undefined;
   },
 });
 
@@ -137,7 +137,7 @@ export const absolutePath: Decoder<string> = text({
   maxChars: PATH_MAX_CHARS,
   pattern: /^\//,
   check: (value) => {
-    if (value.includes("\0")) return "must not contain a zero character";
+    if (value.includes("\0")) return "must not contain a NUL character";
     return value.split("/").some((part) => part === ".." || part === ".")
       ? "must not contain . or .. segments"
       : undefined;

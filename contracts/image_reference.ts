@@ -33,7 +33,7 @@ export const image: Decoder<string> = text({
 function wrongPart(value: string): string {
   const scheme = /^[a-z]+:\/\//i.exec(value)?.[0];
   if (scheme !== undefined) return `must begin with the registry, without ${scheme}`;
-  if (/\s/.test(value)) return "must not contain blanks";
+  if (/\s/.test(value)) return "must not contain whitespace";
   const [named = "", digest] = value.split("@", 2);
   if (digest !== undefined && !/^sha256:[0-9a-f]{64}$/.test(digest)) {
     return "has a digest that is not sha256: and 64 lower-case hexadecimal digits";
@@ -42,7 +42,7 @@ function wrongPart(value: string): string {
   const [, path = "", tag] = /^(.*?)(?::([^/]*))?$/s.exec(named) ?? [];
   if (/[A-Z]/.test(path)) return `has capital letters before its tag, must be ${path.toLowerCase().slice(0, 128)}`;
   if (tag !== undefined && new RegExp(`^${HOST}/${COMPONENT}(?:/${COMPONENT})*$`).test(path)) {
-    return "has a tag that is not one: up to 128 letters, digits and . _ -, the first no dot and no hyphen";
+    return "has an invalid tag: use up to 128 letters, digits and . _ -, not starting with a dot or hyphen";
   }
   return `is not ${WHAT}`;
 }

@@ -18,11 +18,11 @@ Deno.test("image() names the part that is wrong", () => {
   }
   const cases = {
     "https://registry.example/app:1.0": "must begin with the registry, without https://",
-    "registry.example/my app:1.0": "must not contain blanks",
+    "registry.example/my app:1.0": "must not contain whitespace",
     "ghcr.io/Acme/App:1.0": "has capital letters before its tag, must be ghcr.io/acme/app",
     "registry.example:5000/App": "has capital letters before its tag, must be registry.example:5000/app",
     "registry.example/app:1.0+b7":
-      "has a tag that is not one: up to 128 letters, digits and . _ -, the first no dot and no hyphen",
+      "has an invalid tag: use up to 128 letters, digits and . _ -, not starting with a dot or hyphen",
     "registry.example/app@sha256:12": "has a digest that is not sha256: and 64 lower-case hexadecimal digits",
     "app:1.0": "is not an image with its registry, such as registry.example/app:1.4",
     "library/app:1.0": "names no registry: library has neither a dot nor a port",

@@ -141,7 +141,7 @@ export const RESERVE_REFILL_INTERVAL_MS = 10 * SECOND_MS;
 export const UPDATER_SHUTDOWN_MS = 5 * SECOND_MS;
 /** Maximum size of a failed candidate's post-mortem, in bytes. */
 export const POST_MORTEM_MAX_BYTES = 8 * KIB;
-/** Maximum number of output lines per failed candidate that are kept. */
+/** Maximum number of output lines kept per failed candidate. */
 export const POST_MORTEM_LINES_MAX = 20;
 /** Maximum length of one kept output line, in characters. */
 export const POST_MORTEM_LINE_MAX_CHARS = 256;

@@ -55,5 +55,5 @@ export const SECRET_FILE_MAX_BYTES = 64 * KIB;
  * subject before it.
  */
 export const BUCKET_KEY_MAX_CHARS = 1_024;
-/** Maximum number of server urls per configuration. */
+/** Maximum number of server URLs per configuration. */
 export const NATS_SERVERS_MAX = 16;

@@ -57,7 +57,7 @@ export const APT_LOCK_TIMEOUT_MS = 20 * MINUTE_MS;
 export const APT_FETCH_RETRY_MS = 20 * SECOND_MS;
 /** Maximum number of fetch failures not caused by a lock: a syncing mirror is consistent again within a minute. */
 export const APT_FETCH_TRIES_MAX = 4;
-/** Maximum size of output of one command, in bytes: a simulation of every package of a full desktop has 1 MiB. */
+/** Maximum size of one command's output, in bytes: a simulation of every package of a full desktop has 1 MiB. */
 export const APT_OUTPUT_MAX_BYTES = 4 * MIB;
 /** Interval between checks of the unit in which packages are changed, in ms. */
 export const UPGRADE_UNIT_POLL_MS = SECOND_MS;

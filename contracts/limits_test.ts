@@ -9,7 +9,7 @@ function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
 }
 
-pure("limits: the seed's table, exactly", () => {
+pure("limits: the upgrade protocol's values are pinned", () => {
   assertEquals([limits.HTTPS_CONNECT_TIMEOUT_MS, limits.HTTPS_REQUEST_TIMEOUT_MS], [15 * SECOND_MS, 5 * MINUTE_MS]);
   assertEquals(limits.ARTIFACT_MAX_BYTES, 100 * MIB);
   assertEquals([limits.NATS_CONNECT_TIMEOUT_MS, limits.NATS_RETRY_WINDOW_MS], [15 * SECOND_MS, 3 * MINUTE_MS]);
@@ -153,7 +153,7 @@ pure("limits: a repair is waited for as long as its stop and start may take", ()
   );
   assertLess(limits.REPAIR_LOOK_AGAIN_MS, limits.REPAIR_UPDATER_WAIT_MS);
   assertLess(limits.UPDATER_SHUTDOWN_MS, limits.SOCKET_STATUS_TIMEOUT_MS);
-  // The service manager's tools answer within one look at the agent, and their answer holds its last output.
+  // The service manager's tools answer within one check of the agent, and their answer holds its last output.
   assertLess(limits.SYSTEM_TOOL_TIMEOUT_MS, limits.SOCKET_STATUS_TIMEOUT_MS);
   assertLess(limits.OUTPUT_TAIL_BYTES, limits.SYSTEM_TOOL_OUTPUT_MAX_BYTES);
 });

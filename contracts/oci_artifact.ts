@@ -96,9 +96,9 @@ export type OciDocument =
 export function ociDocument(value: unknown, contentType: string | undefined): OciDocument {
   const has = (name: string) => typeof value === "object" && value !== null && Object.hasOwn(value, name);
   // Two readers could interpret such a document differently (CVE-2021-41190).
-  if (has("layers") && has("manifests")) throw decodeError("", "is a manifest and an index at once");
-  const said = has("mediaType") ? mediaType((value as Record<string, unknown>).mediaType, "mediaType") : undefined;
-  const type = said ?? contentType?.split(";", 1)[0]?.trim().toLowerCase();
+  if (has("layers") && has("manifests")) throw decodeError("", "is both a manifest and an index");
+  const declared = has("mediaType") ? mediaType((value as Record<string, unknown>).mediaType, "mediaType") : undefined;
+  const type = declared ?? contentType?.split(";", 1)[0]?.trim().toLowerCase();
   switch (type) {
     case OCI_MANIFEST_TYPE:
       return { kind: "manifest", manifest: ociManifestShape(value, "") };
@@ -149,7 +149,7 @@ export function manifestFor(entries: readonly OciIndexEntry[], arch: Architectur
     throw decodeError("manifests", `has ${count} agents for linux/${OCI_ARCHITECTURES[arch]}, must have one`);
   }
   if (entry.mediaType !== OCI_MANIFEST_TYPE) {
-    throw decodeError("manifests", `has for linux/${OCI_ARCHITECTURES[arch]} no image manifest`);
+    throw decodeError("manifests", `has no image manifest for linux/${OCI_ARCHITECTURES[arch]}`);
   }
   return entry;
 }

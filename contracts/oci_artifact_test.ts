@@ -68,9 +68,9 @@ pure("a document is what it says, and only then what its header says", () => {
   problemOf(() => ociDocument(silent, OCI_INDEX_TYPE));
 });
 
-pure("a document that is a manifest and an index at once is neither", () => {
+pure("a document that is both a manifest and an index is neither", () => {
   const both = { ...agentManifest(AGENT, EMPTY), manifests: [] };
-  assertEquals(problemOf(() => ociDocument(both, undefined)), "document: is a manifest and an index at once");
+  assertEquals(problemOf(() => ociDocument(both, undefined)), "document: is both a manifest and an index");
 });
 
 pure("hostile documents are refused by the member", () => {
@@ -146,7 +146,7 @@ pure("an index must have exactly one agent for the platform", () => {
   assertEquals(refused(entry("amd64"), entry("amd64")), "manifests: has 2 agents for linux/amd64, must have one");
   assertEquals(
     refused(entry("amd64", { mediaType: OCI_INDEX_TYPE })),
-    "manifests: has for linux/amd64 no image manifest",
+    "manifests: has no image manifest for linux/amd64",
   );
 });
 

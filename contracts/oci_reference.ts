@@ -62,7 +62,7 @@ export function parseOciReference(text: string): OciReference | OciReferenceProb
   const host = (slash < 0 ? rest : rest.slice(0, slash)).toLowerCase();
   if (host === "") return { problem: "names no host" };
   if (host.includes("@")) return { problem: "must not contain credentials" };
-  if (!isHost(host)) return { problem: "names no host and port that can be reached" };
+  if (!isHost(host)) return { problem: "has an invalid host or port" };
   if (slash < 0) return { problem: "names no repository" };
   return withTarget(host, rest.slice(slash + 1));
 }
@@ -78,7 +78,7 @@ function withTarget(host: string, path: string): OciReference | OciReferenceProb
   const at = path.indexOf("@");
   const colon = path.indexOf(":");
   if (at >= 0) {
-    if (colon >= 0 && colon < at) return { problem: "has a tag and a digest; one of them says what is meant" };
+    if (colon >= 0 && colon < at) return { problem: "has a tag and a digest; use only one" };
     const digest = path.slice(at + 1);
     if (!DIGEST_REGEXP.test(digest)) return { problem: "has a digest that is not sha256: and 64 hexadecimal digits" };
     return withRepository(host, path.slice(0, at), { kind: "digest", digest });
@@ -88,7 +88,7 @@ function withTarget(host: string, path: string): OciReference | OciReferenceProb
   if (tag.length > OCI_TAG_MAX_CHARS) {
     return { problem: `has a tag of ${tag.length} characters, at most ${OCI_TAG_MAX_CHARS}` };
   }
-  if (!TAG_REGEXP.test(tag)) return { problem: "has a tag with other characters than A-Z a-z 0-9 _ . -" };
+  if (!TAG_REGEXP.test(tag)) return { problem: "has a tag with characters other than A-Z a-z 0-9 _ . -" };
   return withRepository(host, path.slice(0, colon), { kind: "tag", tag });
 }
 
@@ -103,7 +103,7 @@ function withRepository(
   // The length first: it bounds the work of the pattern.
   return REPOSITORY_REGEXP.test(repository)
     ? { host, repository, target }
-    : { problem: "has a repository that is not lower-case names with slashes between them" };
+    : { problem: "has a repository that is not lower-case names separated by slashes" };
 }
 
 /** The name of the target in the registry's own URLs. */

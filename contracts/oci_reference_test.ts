@@ -45,7 +45,7 @@ pure("parseOciReference() says what is wrong", () => {
     ["oci://host", "names no repository"],
     ["oci://host/a", "has neither a tag nor a digest; a default such as latest is never assumed"],
     ["oci://host:5000/a", "has neither a tag nor a digest; a default such as latest is never assumed"],
-    [`oci://host/a:b@${DIGEST}`, "has a tag and a digest; one of them says what is meant"],
+    [`oci://host/a:b@${DIGEST}`, "has a tag and a digest; use only one"],
     ["oci://host/a@sha256:00", "has a digest that is not sha256: and 64 hexadecimal digits"],
     [`oci://host/a@${DIGEST.toUpperCase()}`, "has a digest that is not sha256: and 64 hexadecimal digits"],
     [`oci://host/a@sha512:${"0".repeat(128)}`, "has a digest that is not sha256: and 64 hexadecimal digits"],
@@ -54,13 +54,13 @@ pure("parseOciReference() says what is wrong", () => {
 });
 
 pure("parseOciReference() refuses hosts, repositories and tags that could become another URL", () => {
-  const host = "names no host and port that can be reached";
+  const host = "has an invalid host or port";
   for (
     const text of ["-a", "a..b", "a_b", "host:0", "host:65536", "host:", "[::1", "[x]", "[::1]x", "ho st", "h%6fst"]
   ) {
     assertEquals(problemOf(`oci://${text}/a:b`), host, text);
   }
-  const repository = "has a repository that is not lower-case names with slashes between them";
+  const repository = "has a repository that is not lower-case names separated by slashes";
   for (
     const text of ["", "A", "a//b", "/a", "a/", "../a", "a/../b", "a?b", "a#b", "a%2fb", "a___b", "a..b", "-a", "a b"]
   ) {
@@ -68,7 +68,7 @@ pure("parseOciReference() refuses hosts, repositories and tags that could become
     assertEquals(problemOf(`oci://host/${text}@${DIGEST}`), repository, text);
   }
   for (const text of ["a/b", "a?b", "a#b", "a b", ".a", "-a", "a:b", "ä", ""]) {
-    assertEquals(problemOf(`oci://host/a:${text}`), "has a tag with other characters than A-Z a-z 0-9 _ . -", text);
+    assertEquals(problemOf(`oci://host/a:${text}`), "has a tag with characters other than A-Z a-z 0-9 _ . -", text);
   }
 });
 

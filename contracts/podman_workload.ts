@@ -166,7 +166,9 @@ const usedSecret = object({
 
 const ownLabels = refined(labels, (value, path) => {
   const own = Object.keys(value).find((key) => key.startsWith(OWN_LABEL_PREFIX));
-  if (own !== undefined) throw decodeError(`${path}.${own}`, `begins with ${OWN_LABEL_PREFIX}, which is the agent's`);
+  if (own !== undefined) {
+    throw decodeError(`${path}.${own}`, `begins with ${OWN_LABEL_PREFIX}, which is reserved for the agent`);
+  }
   return value;
 });
 
@@ -185,7 +187,7 @@ const containerShape = object({
   volumes: optional(list(volume, VOLUMES_MAX)),
   /** `user`, `user:group`, or numbers. Defaults to the image's. */
   user: optional(text({
-    what: "a user, or a user and a group with a colon between them",
+    what: "a user or user:group",
     maxChars: CONTAINER_USER_MAX_CHARS,
     pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
   })),
@@ -217,7 +219,7 @@ export const workloadContainer = refined(containerShape, (container, path) => {
   const places = secrets.map((secret) => secret.env === undefined ? `file ${secret.name}` : `variable ${secret.env}`);
   const taken = firstRepeated([...Object.keys(env).map((name) => `variable ${name}`), ...places]);
   if (taken !== undefined) {
-    throw decodeError(at(`secrets[${taken - Object.keys(env).length}]`), "has the place of another secret or variable");
+    throw decodeError(at(`secrets[${taken - Object.keys(env).length}]`), "conflicts with another secret or variable");
   }
   return container;
 });

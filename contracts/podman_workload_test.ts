@@ -103,11 +103,11 @@ pure("podmanV0: what excludes one another", () => {
   const secret = (...secrets: unknown[]) => problem(workloadOf({ ...minimal, env: { A: "", B: "" }, secrets }));
   assertEquals(
     secret({ name: "s" }, { name: "s", env: "B" }),
-    "podmanV0.containers[0].secrets[1]: has the place of another secret or variable",
+    "podmanV0.containers[0].secrets[1]: conflicts with another secret or variable",
   );
   assertEquals(
     secret({ name: "s", env: "C" }, { name: "t" }, { name: "t" }),
-    "podmanV0.containers[0].secrets[2]: has the place of another secret or variable",
+    "podmanV0.containers[0].secrets[2]: conflicts with another secret or variable",
   );
   assertRejected(
     workloadContainer,

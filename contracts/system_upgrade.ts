@@ -93,7 +93,7 @@ export function isTerminalSystemPhase(phase: SystemUpgradePhase): boolean {
   return phase === "succeeded" || phase === "failed";
 }
 
-/** Reasons of a terminal phase; the list is closed. `docs/wire.md` says what each means and `docs/operations.md` what to do. */
+/** Reasons of a terminal phase; the list is closed. `docs/operations/system-upgrades.md` explains them. */
 export const SYSTEM_UPGRADE_REASONS = [
   // Succeeded.
   "Upgraded",

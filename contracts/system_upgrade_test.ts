@@ -40,7 +40,7 @@ pure("system phases: the last two are terminal", () => {
   assertEquals(SYSTEM_UPGRADE_PHASES.filter(isTerminalSystemPhase), ["succeeded", "failed"]);
 });
 
-pure("system reasons: every one can stand in a status, and a newer one can be read", () => {
+pure("system reasons: every one is valid in a status, and a newer one can be read", () => {
   assertEquals(new Set(SYSTEM_UPGRADE_REASONS).size, SYSTEM_UPGRADE_REASONS.length);
   for (const reason of [...SYSTEM_UPGRADE_REASONS, "SomethingNewer"]) {
     assertEquals(systemUpgradeStatus({ ...systemFailed, reason }, "").reason, reason);

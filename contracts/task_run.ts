@@ -46,7 +46,7 @@ export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   const at = path === "" ? name : `${path}.${name}`;
   throw decodeError(
     /^[\w-]{1,64}$/.test(name) ? at : path,
-    "must not be there: systemUpgradeV1 is exactly {}, its policy is the updater's",
+    "is not allowed: systemUpgradeV1 is exactly {}, because the policy is built into the updater",
   );
 };
 
@@ -181,7 +181,7 @@ export type TaskPlanManifest = Decoded<typeof taskPlanManifestShape>;
 export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManifestShape, (manifest, path) => {
   if (manifest.canaries > manifest.targets) {
     const at = path === "" ? "canaries" : `${path}.canaries`;
-    throw decodeError(at, `is ${manifest.canaries}, at most ${manifest.targets}, which are all targets`);
+    throw decodeError(at, `is ${manifest.canaries}, at most ${manifest.targets}, the number of targets`);
   }
   return manifest;
 });

@@ -48,7 +48,7 @@ export type DurablePhase = (typeof DURABLE_PHASES)[number];
 /** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
-/** Codes of a refused request. `docs/wire.md` says what each means and what a client does next. */
+/** Codes of a refused request. `docs/wire/updater-socket.md` explains them and how a client should react. */
 export const UPDATER_ERROR_CODES = [
   "E_REQUEST_TOO_LARGE",
   "E_REQUEST_TIMEOUT",

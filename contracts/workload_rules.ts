@@ -34,7 +34,7 @@ export function volumeProblems({ containers }: PodmanV0, path: string): FleetErr
 
 export function exposureText(source: string, exposed: string): string {
   const where = source === exposed ? source : `${source} shows ${exposed}`;
-  return `${where}, which no container may have: it leads to the device's login or to its sockets`;
+  return `${where}, which no container may mount: it exposes the device's login or sockets`;
 }
 
 function portProblems({ containers }: PodmanV0, path: string): FleetError[] {

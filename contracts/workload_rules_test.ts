@@ -16,7 +16,7 @@ function pure(name: string, fn: () => void): void {
 
 pure("workloadProblems(): no volume shows what belongs to the fleet or to Podman", () => {
   const bind = (source: string) => ({ type: "bind", source, target: `/t${source}` });
-  const ending = ", which no container may have: it leads to the device's login or to its sockets";
+  const ending = ", which no container may mount: it exposes the device's login or sockets";
   assertEquals(problems({ volumes: [bind("/etc/shop"), bind("/etc/harmony-fleet")] }, { volumes: [bind("/run")] }), [
     `podmanV0.containers[0].volumes[1].source: /etc/harmony-fleet${ending}`,
     `podmanV0.containers[1].volumes[0].source: /run shows /run/harmony-fleet${ending}`,
@@ -24,7 +24,7 @@ pure("workloadProblems(): no volume shows what belongs to the fleet or to Podman
   assertEquals(problems({ volumes: [{ type: "named", source: "run", target: "/run" }] }), []);
 });
 
-pure("workloadProblems(): a port of all addresses is a port of each", () => {
+pure("workloadProblems(): a port on the wildcard address overlaps every address", () => {
   const port = (hostIp?: string, more = {}) => ({
     containerPort: 80,
     hostPort: 80,
@@ -50,7 +50,7 @@ pure("workloadProblems(): a port of all addresses is a port of each", () => {
   assertEquals(problems({ ports: [port()] }, { ports: [port("::1")] }).length, 1);
 });
 
-pure("workloadProblems(): an address is one", () => {
+pure("workloadProblems(): hostIp must be an IP address", () => {
   const ports = (hostIp: string) => ({ ports: [{ containerPort: 80, hostPort: 80, hostIp }] });
   for (const hostIp of ["999.1.2.3", "10.0.0", "dead"]) {
     assertEquals(problems(ports(hostIp)), [`podmanV0.containers[0].ports[0].hostIp: ${hostIp} is not an IP address`]);
@@ -80,7 +80,7 @@ pure("exposedPath(): the fleet's own folders, what is in them, and every folder 
   }
 });
 
-pure("exposedPath(): whatever else a device has is its containers' to see", () => {
+pure("exposedPath(): any other path may be mounted", () => {
   for (
     const path of [
       "/etc/shop",
@@ -107,7 +107,7 @@ pure("canonicalIp(): every spelling of an address is the same one", () => {
   assertNotEquals(canonicalIp("10.0.0.1"), canonicalIp("10.0.0.2"));
 });
 
-pure("canonicalIp(): what is no address", () => {
+pure("canonicalIp(): invalid addresses", () => {
   const wrong = [
     "999.1.2.3",
     "10.0.0",

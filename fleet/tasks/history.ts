@@ -64,7 +64,7 @@ export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistory
   });
 }
 
-export interface DeletedRunFacts {
+interface DeletedRunFacts {
   readonly deletedAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;

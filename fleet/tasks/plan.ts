@@ -28,7 +28,7 @@ export interface TaskPlan {
   readonly others: readonly string[];
 }
 
-export interface PlanInput {
+interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;
   /** Unique per planning try, so that two planners never write the same key. */
   readonly nonce: string;
@@ -118,7 +118,7 @@ export class PlanReader {
   add(bytes: Uint8Array | null, intern: (id: string) => string = (id) => id): void {
     const index = this.#read;
     if (bytes === null) throw planLost(`chunk ${index} is gone`);
-    if (sha256Hex(bytes) !== this.#manifest.chunks[index]) throw planLost(`chunk ${index} has another digest`);
+    if (sha256Hex(bytes) !== this.#manifest.chunks[index]) throw planLost(`chunk ${index} does not match its digest`);
     const chunk = decodePart(taskPlanChunk, bytes, `chunk ${index}`);
     for (const id of chunk.canaries) this.#canaries.push(intern(id));
     for (const id of chunk.others) this.#others.push(intern(id));
@@ -133,13 +133,13 @@ export class PlanReader {
   plan(): TaskPlan {
     const { canaries, targets } = this.#manifest;
     if (this.#canaries.length !== canaries || this.#canaries.length + this.#others.length !== targets) {
-      throw planLost("its chunks have other devices than the manifest counts");
+      throw planLost("its chunks do not match the manifest's device counts");
     }
     return { manifest: this.#manifest, canaries: this.#canaries, others: this.#others };
   }
 }
 
-export interface LeftOutList {
+interface LeftOutList {
   readonly runId: string;
   readonly nonce: string;
   /** Whether a manifest will record the nonce. A run that fails during planning has none. */

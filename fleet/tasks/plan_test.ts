@@ -88,7 +88,7 @@ pure("a chunk that is gone, another one, or one of another run is a lost plan", 
   }
   assertEquals(
     assertThrows(() => new PlanReader(manifest).plan(), FleetError).message,
-    "Cannot read the frozen plan: its chunks have other devices than the manifest counts",
+    "Cannot read the frozen plan: its chunks do not match the manifest's device counts",
   );
 });
 

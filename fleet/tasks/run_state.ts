@@ -38,7 +38,7 @@ export interface RunFacts {
   readonly others: WaveCounts;
 }
 
-export type RunDecision =
+type RunDecision =
   | { readonly kind: "complete" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason }
   /** Write the wave's remaining intents. */
@@ -75,7 +75,7 @@ export interface PlanningFacts {
   readonly isUnsettled?: boolean;
 }
 
-export type PlanningDecision =
+type PlanningDecision =
   | { readonly kind: "freeze" }
   | { readonly kind: "retry" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason };
@@ -111,7 +111,7 @@ export const RUN_STEPS = [
   /** The current wave's intents are being written. */
   "Releasing",
 ] as const;
-export type RunStep = (typeof RUN_STEPS)[number];
+type RunStep = (typeof RUN_STEPS)[number];
 
 export interface RunStatusFacts {
   readonly nowMs: number;
@@ -179,7 +179,7 @@ function completeCondition({ phase, reason, waitsFor }: RunStatusFacts, counts: 
   const status = phase === "Complete" ? "True" : phase === "Failed" ? "False" : "Unknown";
   const { failed, released, succeeded, targets } = counts;
   const message = phase === "Planning"
-    ? waitsFor ?? "the plan is not made yet"
+    ? waitsFor ?? "the run has no plan yet"
     : targets === 0
     ? "the run has no targets"
     : `${succeeded} of ${targets} targets succeeded, ${failed} failed, ${targets - released} not released`;

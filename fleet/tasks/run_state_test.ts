@@ -116,11 +116,11 @@ pure("decideRun(): at the deadline", () => {
   assertEquals(at(wave(2), wave(3)), { kind: "fail", reason: "CanaryTimedOut" });
   assertEquals(at(wave(2, 2, 2), wave(3, 3, 2)), { kind: "fail", reason: "DeadlineExceeded" });
   assertEquals(at(none, wave(3, 3, 1, 1)), { kind: "fail", reason: "DeadlineExceeded" });
-  // Results that came in time and are looked at after it.
+  // Results that came in time and are read after the deadline.
   assertEquals(at(none, wave(3, 3, 3)), { kind: "complete" });
 });
 
-pure("decidePlanning(): an answer that is not there is no answer", () => {
+pure("decidePlanning(): unknown targets are not the same as no targets", () => {
   const decide = (targets: number | null, nowMs = 0) =>
     decidePlanning({ nowMs, expiresAtMs: DEADLINE_MS, targets, targetsMax: 10 });
   assertEquals(decide(null), { kind: "retry" });
@@ -177,7 +177,7 @@ pure("nextRunStatus(): while it is planned there are no counts, and its error is
 pure(
   "nextRunStatus(): what no reason names stands in the condition alone, so that older readers take the status",
   () => {
-    const waitsFor = "waits for what updaters can do: d1";
+    const waitsFor = "waiting for updaters to report their capabilities: d1";
     const waiting = nextRunStatus(undefined, facts("Planning", "WaitingForUpdaters", { waitsFor }));
     assertEquals(taskRunStatus(waiting, ""), waiting);
     const [, complete] = waiting.conditions ?? [];
@@ -187,7 +187,7 @@ pure(
   },
 );
 
-pure("runningReason(): released is who has an intent", () => {
+pure("runningReason(): a device counts as released only once it has an intent", () => {
   const reason = (canaries: number[], others: number[]) => {
     const [wave, rest] = [canaries, others].map(([targets = 0, released = 0, succeeded = 0]) =>
       waveCounts({ targets, released, succeeded })
@@ -221,7 +221,7 @@ pure("nextRunStatus(): counts are of both waves", () => {
   );
 });
 
-pure("nextRunStatus(): who is late or missing at the deadline has failed it, who was not released has not", () => {
+pure("nextRunStatus(): at the deadline, late and silent devices have failed, and unreleased ones have not", () => {
   const waves = {
     canaries: waveCounts({ targets: 1, released: 1, succeeded: 1 }),
     others: waveCounts({ targets: 5, released: 4, succeeded: 1, failed: 1 }),
@@ -231,7 +231,7 @@ pure("nextRunStatus(): who is late or missing at the deadline has failed it, who
   assertEquals(nextRunStatus(undefined, facts("Failed", "TargetRevoked", waves)).failed, 1);
 });
 
-pure("nextRunStatus(): a selector that is not understood is said in a condition", () => {
+pure("nextRunStatus(): a selector that is not understood is reported in a condition", () => {
   const spec = { ...RUN.spec, targetSelector: { matchExpressions: [] } };
   const status = nextRunStatus(undefined, facts("Failed", "NoTargets", { spec }));
   assertEquals(status.conditions?.[0]?.reason, "MatchExpressionsUnsupported");

@@ -9,7 +9,7 @@ import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
 /** Why an updater's capabilities are unknown, which is not the same as lacking one. */
-export type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId">;
+type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId">;
 
 export interface TargetCandidate {
   readonly id: string;
@@ -21,7 +21,7 @@ export interface TargetCandidate {
   readonly hasSharedId?: boolean;
 }
 
-export type TargetRole =
+type TargetRole =
   | "canary"
   | "other"
   /** The device matches but is left out. */
@@ -118,7 +118,7 @@ export const TASK_TARGET_STATES = [
 ] as const;
 export type TaskTargetState = (typeof TASK_TARGET_STATES)[number];
 
-export interface TaskTargetFacts<Status = unknown> {
+interface TaskTargetFacts<Status = unknown> {
   readonly deviceId: string;
   readonly runId: string;
   readonly hasIntent: boolean;

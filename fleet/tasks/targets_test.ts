@@ -58,7 +58,7 @@ pure("isCapable(): the updater itself must say so", () => {
   ]);
 });
 
-pure("TargetCollector: the same targets in the same order, whatever order the fleet is told in", () => {
+pure("TargetCollector: the same targets in the same order, whatever order devices are added in", () => {
   const fleet = [
     device("d2"),
     device("d10", { labels: { "device-id": "d10", site: "basel", canary: "true" } }),

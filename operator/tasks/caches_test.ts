@@ -20,7 +20,7 @@ pure("RunCache: a name that was recreated is another run, and the one before it 
   assertEquals([cache.run(RUN_ID), cache.isDeleted(RUN_ID), cache.run(OTHER)?.metadata.uid], [undefined, true, OTHER]);
 });
 
-pure("RunCache: who was seen to be deleted is, who has only vanished is not", () => {
+pure("RunCache: a run that only vanished does not count as deleted", () => {
   const cache = new RunCache();
   cache.put(taskRun());
   assertEquals(cache.delete("upgrade", "vanished"), [RUN_ID]);

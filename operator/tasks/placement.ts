@@ -161,7 +161,7 @@ export async function isAuthorizedNow(
     throw groupsUnknown(deviceId, error);
   }
   if (isAuthorized(run.spec.allowedGroups, await groupsOf(answers, device, deviceId)) === seems) return seems;
-  throw groupsUnknown(deviceId, new Error("they have changed, and not everybody knows it yet"));
+  throw groupsUnknown(deviceId, new Error("a recent change is still propagating"));
 }
 
 /** Null for a deleted device. */
@@ -178,7 +178,7 @@ async function groupsOf(
 }
 
 function groupsUnknown(whose: string, cause: unknown): FleetError {
-  return new FleetError(`Cannot know the groups of ${whose}`, {
+  return new FleetError(`Cannot determine the groups of ${whose}`, {
     code: GROUPS_UNKNOWN,
     retry: "transient",
     failureClass: "environment",

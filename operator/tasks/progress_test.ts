@@ -71,7 +71,7 @@ pure("RunProgress: the latest failure by the broker's time, the same whatever or
   }
 });
 
-pure("RunProgress: who has no intent yet, in order, however it is asked", () => {
+pure("RunProgress: lists unreleased devices in order, however it is iterated", () => {
   const progress = made();
   assertEquals([...progress.unreleased("others")], ["d1", "d2", "d3"]);
   progress.release("d2");

@@ -44,7 +44,7 @@ Deno.test("readConfig() names every problem of the file at once", async () => {
     assertEquals(await configProblems(path), [
       "port: is 10, must be from 1 to 9",
       "verbose: must be true or false, not a string",
-      "ports: is not known here, known are port, verbose",
+      "ports: is unknown, expected one of port, verbose",
     ]);
   });
 });
@@ -53,7 +53,7 @@ Deno.test("readConfig() only reports unknown members to a program that can be ro
   await withFile('{"port": 3, "ports": 1}', 0o640, async (path) => {
     const reported: string[] = [];
     assertEquals(await readConfig(path, decoder, { onUnknown: (line) => reported.push(line) }), { port: 3 });
-    assertEquals(reported, ["ports: is not known here, known are port, verbose"]);
+    assertEquals(reported, ["ports: is unknown, expected one of port, verbose"]);
   });
 });
 

@@ -37,7 +37,7 @@ fleetctlTest("connects by variables, by options and by a file", async (world) =>
   const refused = await world.run(["--config", wrong, "get", "devices"], { env: none });
   assertEquals(refused.code, 2);
   assert(refused.err.includes("servers: has 0 items, at least 1"), refused.err);
-  assert(refused.err.includes("pasword: is not known here"), refused.err);
+  assert(refused.err.includes("pasword: is unknown, expected one of"), refused.err);
 });
 
 fleetctlTest("says who was refused, and never the password", async (world) => {

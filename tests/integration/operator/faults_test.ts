@@ -196,7 +196,7 @@ Deno.test("groups from the bucket authorize in the place of the resource's, and 
     assertEquals(status?.conditions?.map(({ type, reason, message }) => ({ type, reason, message })), [{
       type: "GroupsKnown",
       reason: "GroupSourceFailed",
-      message: "Cannot read device-groups/d1: until: is not known here, known are schema, groups",
+      message: "Cannot read device-groups/d1: until: is unknown, expected one of schema, groups",
     }]);
     await world.release("stable", { version: "1.2.0" });
     await put("d2", { schema: 1, groups: ["edge"] });

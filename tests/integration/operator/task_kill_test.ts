@@ -101,7 +101,7 @@ for (const isApplied of [true, false]) {
       const wanted = { phase: "Failed", reason: "CanaryFailed" } as const;
       const count = await killAtEveryWrite(tasks, isApplied, wanted, async (uid, name) => {
         const devices = tasks.written.filter(({ runId }) => runId === uid).map(({ deviceId }) => deviceId);
-        // One canary may have failed before the operator that was killed had told the other.
+        // One canary may have failed before the operator that was killed had released the other.
         assert(["c1", "c1,c2"].includes(devices.sort().join()), `${name}: ${devices}`);
         assertEquals((await tasks.history(uid)).reason, "CanaryFailed", name);
       });

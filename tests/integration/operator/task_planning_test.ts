@@ -1,4 +1,4 @@
-/** Whom a run takes, while what the operator was told is older than what stands in the stores. */
+/** Which devices a run targets while the operator's caches are stale. */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
@@ -24,7 +24,7 @@ function testPlanning(name: string, body: (tasks: TaskWorld, delay: Delay) => Pr
   });
 }
 
-/** Holds back what a watch tells. */
+/** Holds back a watch's events. */
 class Delay {
   #held: PromiseWithResolvers<void> | null = null;
 
@@ -106,7 +106,7 @@ testPlanning(
     delay.begin();
     await put("d1", []);
     gate.resolve();
-    const lastError = "Cannot know the groups of d1: they have changed, and not everybody knows it yet";
+    const lastError = "Cannot determine the groups of d1: a recent change is still propagating";
     await tasks.until("upgrade", { phase: "Running", succeeded: 1, lastError });
     delay.end();
     const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "TargetRevoked" });

@@ -166,7 +166,7 @@ testTasks("a group source that fails retries planning, and is never NoTargets", 
   await tasks.world.groups("d1", ["edge"]);
   await tasks.create("upgrade");
   const { status } = await tasks.until("upgrade", { phase: "Planning", reason: "WaitingForGroups" });
-  assertEquals(status?.lastError, "Cannot know the groups of d1: the directory is away");
+  assertEquals(status?.lastError, "Cannot determine the groups of d1: the directory is away");
   fails = false;
   await tasks.until("upgrade", { phase: "Complete", succeeded: 1 });
 });

@@ -43,7 +43,7 @@ async function world(deviceCount: number) {
   });
   const plan = { manifest, canaries: [], others: ids };
   const released: ReleasedRun = { plan, progress: new RunProgress(plan), checkedWave: null };
-  // Groups as the watch has told them, and as the source has them; a test that gives one gives both.
+  // The cached groups, and the source's, which default to the cached ones.
   type Groups = (id: string) => string[];
   const source = { groupsOf: ((_id) => ["edge"]) as Groups, read: null as Groups | null, nowMs: START_MS };
   const runs = new RunCache();
@@ -87,14 +87,14 @@ Deno.test("release: a wave is checked whole before its first intent", async () =
 
 Deno.test("release: each device is checked again right before its own intent", async () => {
   const { release, source, written } = await world(5);
-  // Authorized while the wave is looked at, and not any more when its own turn comes.
+  // Authorized while the wave is checked, and not any more when its own turn comes.
   let asked = 0;
   source.groupsOf = (id) => ++asked > 5 && id === "d003" ? [] : ["edge"];
   assertEquals(await release(), { kind: "revoked", deviceId: "d003" });
   assert(!written().includes("d003"));
 });
 
-Deno.test("release: a device that was revoked at the source gets no intent, whatever the watch has told", async () => {
+Deno.test("release: a device that was revoked at the source gets no intent, even if the cache is stale", async () => {
   const { ids, release, source, written } = await world(3);
   source.read = (id) => id === "d001" ? [] : ["edge"];
   assertEquals((await assertRejects(release, FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
@@ -162,7 +162,7 @@ Deno.test("release: a device that was deleted while the watch was lost gets no i
   assertEquals([await release(), written()], [{ kind: "revoked", deviceId: "d000" }, []]);
 });
 
-Deno.test("release: a run that somebody else has ended, or deleted, or made anew, goes no further", async () => {
+Deno.test("release: a run that somebody else has ended, deleted or recreated, goes no further", async () => {
   for (const what of ["ended", "deleted", "made anew"]) {
     const { release, run, store, written } = await world(2);
     if (what === "ended" && run.status !== undefined) {
@@ -174,7 +174,7 @@ Deno.test("release: a run that somebody else has ended, or deleted, or made anew
   }
 });
 
-Deno.test("release: a run that the watch has told to be deleted is over, whatever a replica that lags still has", async () => {
+Deno.test("release: a run whose deletion was reported is over, even if a lagging replica still has it", async () => {
   const { context: { runs }, release, run, store, written } = await world(2);
   runs.put(run);
   const read = store.get.bind(store);

@@ -1,6 +1,6 @@
 /**
- * An operator's part for tasks that a test moves step by step: it sees what is there when it is told to look, and works
- * when it is told to work.
+ * A task controller that a test drives step by step: it refreshes its caches and reconciles
+ * only on request.
  *
  * @module
  */
@@ -102,7 +102,7 @@ export class ModelOperator {
       this.#fleet.putDevice(device);
       const version = Math.max(Number(this.#fleet.watchedVersion), Number(device.metadata.resourceVersion));
       this.#fleet.watchedVersion = String(version);
-      // A source that fails tells nothing: what was told stays.
+      // A failing source leaves the cache as it is.
       await this.#groups.groupsOf(device).then((groups) => this.#cachedGroups.set(id, groups), () => {});
     }
     for (const id of [...this.#fleet.deviceIds]) if (!there.has(id)) this.#fleet.dropDevice(id, null);

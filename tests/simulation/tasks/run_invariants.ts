@@ -1,5 +1,5 @@
 /**
- * The invariants of `Fleet tasks`, looked at on every write that the broker takes.
+ * The invariants of a run, checked on every write that the broker accepts.
  *
  * @module
  */

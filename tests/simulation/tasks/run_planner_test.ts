@@ -74,7 +74,7 @@ async function planner(devices: readonly string[]) {
   };
 }
 
-/** The groups of the devices, and the labels that make one a canary, as they stand in the store. */
+/** The groups of the devices, and the labels that make one a canary, in the store. */
 async function change(store: EmbeddedStore, name: string, labels: Record<string, string>, groups = ["edge"]) {
   const device = await store.get("Device", name);
   assert(device !== null);
@@ -128,7 +128,7 @@ Deno.test("planning: a device that cannot be read does not stop a run for anothe
   assertEquals((await assertRejects(() => planRun(context, runFor("d2")), FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
 });
 
-Deno.test("planning: who comes second loads the first one's plan, whatever the fleet is by then", async () => {
+Deno.test("planning: the second planner loads the first one's plan, whatever the fleet is by then", async () => {
   const first = await planner(["d1 basel", "d2 basel"]);
   const run = taskRun({ createdAtMs: START_MS, spec: BASEL });
   const frozen = await planRun(first.context, run);
@@ -159,7 +159,7 @@ Deno.test("planning: an attempt lasts for a week at most, also when the run was 
   assertEquals(Date.parse(createdAt), createdAtMs);
 });
 
-Deno.test("planning: NoTargets says who matched and cannot do it; the deadline comes before everything", async () => {
+Deno.test("planning: NoTargets counts the incapable devices; the deadline comes before everything", async () => {
   const { context } = await planner(["d1 basel"]);
   const none = await planRun(context, taskRun({ createdAtMs: START_MS, spec: { allowedGroups: ["core"] } }));
   assert(none.kind === "failed");
@@ -168,7 +168,7 @@ Deno.test("planning: NoTargets says who matched and cannot do it; the deadline c
   assertEquals(late.kind === "failed" ? late.reason : late.kind, "DeadlineExceeded");
 });
 
-Deno.test("planning: what was changed before the run counts, though no watch has told of it yet", async () => {
+Deno.test("planning: what was changed before the run counts, even if the cache is stale", async () => {
   const { context } = await planner(["c1 basel", "d1 basel", "d2 basel", "d3 bern", "d4 basel"]);
   await change(context.store, "c1", { site: "basel", canary: "true" });
   await change(context.store, "d2", { site: "basel" }, ["core"]);
@@ -203,7 +203,7 @@ Deno.test("planning: an updater that nothing is known of yet is waited for, and 
   ]);
 });
 
-Deno.test("planning: what an updater has said counts at once, though no watch has told of it yet", async () => {
+Deno.test("planning: what an updater has said counts at once, even if the cache is stale", async () => {
   const { context, say } = await planner(["d1 basel", "d2 basel"]);
   await say("d1", undefined);
   await say("d2", ["https"]);

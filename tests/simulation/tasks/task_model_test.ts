@@ -1,7 +1,7 @@
 /**
  * Random lives of runs: devices that accept, succeed, fail, repeat themselves and fall silent; people who revoke, relabel
- * and delete; operators that crash, lag, lose answers and work at the same time. The invariants of `Fleet tasks` are
- * looked at on every write, and at the end every run has ended and nothing is left of it.
+ * and delete; operators that crash, lag, lose answers and work at the same time. The invariants of a run are
+ * checked on every write, and at the end every run has ended and nothing is left of it.
  *
  * `TASK_MODEL_SEED` repeats one life, `TASK_MODEL_ROUNDS` makes it more of them.
  */
@@ -120,7 +120,7 @@ class ModelWorld {
     if (created.ok) this.runIds.push(created.resource.metadata.uid);
   }
 
-  /** Intents that stand there, as devices see them. */
+  /** Stored intents, as devices see them. */
   intents(): { deviceId: string; runId: string }[] {
     const entries = this.broker.stream(BUCKETS.systemUpgradeIntent)?.matching("*.*") ?? [];
     return entries.filter(({ deleted }) => !deleted).flatMap(({ key }) => splitSystemUpgradeKey(key) ?? []);
@@ -211,7 +211,7 @@ class ModelWorld {
       this.operators[index] = await this.newOperator();
       return;
     }
-    // One that does not look goes on with what it saw last.
+    // Without a refresh, the operator works on stale caches.
     if (this.chance(0.8)) await operator.look();
     if (this.chance(0.15)) operator.bus.loseNextAnswer = this.chance(0.5) ? "applied" : "not-applied";
     await operator.work();
@@ -252,7 +252,7 @@ class ModelWorld {
     return what;
   }
 
-  /** Everybody who is under way ends, the deadline passes, and the operators look until nothing changes any more. */
+  /** Running devices finish, the deadline passes, and the operators reconcile until nothing changes. */
   async finish(): Promise<void> {
     this.groupsFail = false;
     await this.clock.advance((DEADLINE_S + 10) * 1_000);
