@@ -2,7 +2,7 @@ import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
 import { parseCommandLine } from "./command_line.ts";
 
-Deno.test("parseCommandLine() reads what there is to ask for", () => {
+Deno.test("parseCommandLine() parses every invocation", () => {
   assertEquals(parseCommandLine([]), { kind: "run", configPath: "/etc/harmony-fleet/agent.json" });
   assertEquals(parseCommandLine(["--config", "/a"]), { kind: "run", configPath: "/a" });
   assertEquals(parseCommandLine(["--self-test", "--config=/a"]), { kind: "self-test", configPath: "/a" });

@@ -51,7 +51,7 @@ async function attempt<T>(
   try {
     return await withDeadline(timeoutMs, what, work, { clock });
   } catch (error) {
-    log.warn("a part of the drain failed", { part: what, error: errorText(error) });
+    log.warn("drain step failed", { part: what, error: errorText(error) });
     return undefined;
   }
 }
@@ -111,7 +111,7 @@ export async function readLastDrain(fs: FileSystem, path: string, log: Logger): 
     return bytes === null ? null : decodeBytes(lastDrain, bytes, LAST_DRAIN_MAX_BYTES);
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    log.warn("the last drain cannot be read", { path, error: errorText(error) });
+    log.warn("cannot read the last drain time", { path, error: errorText(error) });
     return null;
   }
 }

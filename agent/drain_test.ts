@@ -140,7 +140,7 @@ Deno.test("drain() ends below the service manager's bound whatever hangs", async
   assertEquals(fixture.stopping, true);
 });
 
-Deno.test("drain() with NATS away still records, and does not wait for NATS", async () => {
+Deno.test("drain() with NATS down still records, and does not wait for NATS", async () => {
   const fixture = await new Fixture().prepare();
   fixture.device.script.place(attemptOf(1), "activating");
   const { bus, device } = fixture;
@@ -154,7 +154,7 @@ Deno.test("drain() with NATS away still records, and does not wait for NATS", as
   assertEquals([fixture.recorded.length, await device.status()], [1, null]);
 });
 
-Deno.test("drain() goes on without an updater, and when the record fails", async () => {
+Deno.test("drain() continues without an updater, and when the record fails", async () => {
   const away = await new Fixture().prepare();
   away.device.updaterAway = true;
   await away.drain();

@@ -75,7 +75,7 @@ async function print(text: string): Promise<void> {
 
 /** A typo in the configuration does not stop the agent, but must not go unnoticed. */
 function unknownTo(log: Logger): (line: string) => void {
-  return (line) => log.warn("a part of the configuration is ignored", { problem: line });
+  return (line) => log.warn("ignoring an unknown setting", { problem: line });
 }
 
 async function runSelfTest(

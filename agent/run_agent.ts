@@ -154,6 +154,6 @@ async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefi
     }, { clock });
   } catch (error) {
     // The process is about to exit, which closes whatever is left.
-    log.warn("a connection could not be closed", { error: errorText(error) });
+    log.warn("cannot close a connection", { error: errorText(error) });
   }
 }

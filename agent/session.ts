@@ -67,7 +67,7 @@ interface SessionOptions {
 }
 
 function givenUp(): FleetError {
-  return new FleetError("Cannot go on: the NATS client has stopped reconnecting", {
+  return new FleetError("Cannot continue: the NATS client closed the connection permanently", {
     code: "E_BUS_CLOSED",
     retry: "transient",
     failureClass: "environment",

@@ -58,7 +58,12 @@ export async function feedWatchdog(options: WatchdogOptions, signal: AbortSignal
   while (!signal.aborted) {
     const stalled = progress.stalled();
     if (stalled.length === 0) await notifier.notify({ watchdog: true });
-    else log.state("watchdog", "a loop is stalled, the watchdog is not fed", { loops: stalled.join(", ") }, "error");
+    else {log.state(
+        "watchdog",
+        "a loop is stalled, no longer feeding the watchdog",
+        { loops: stalled.join(", ") },
+        "error",
+      );}
     await pause(clock, intervalMs / 2, signal);
   }
 }

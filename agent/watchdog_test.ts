@@ -28,7 +28,7 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("feedWatchdog() feeds while every loop turns, stops when one hangs, and goes on when it turns again", async () => {
+Deno.test("feedWatchdog() feeds while every loop makes progress, stops when one hangs, and resumes when it recovers", async () => {
   const clock = new FakeClock();
   const notifier = new FakeNotifier();
   const progress = new LoopProgress(clock, STALL_MS);

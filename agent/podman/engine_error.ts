@@ -38,7 +38,7 @@ function occursBefore(text: string, first: RegExp, then: string): boolean {
 
 /** Classifies an error response. `what` is the operation, such as "create web.app". */
 export function refusalOf(what: string, status: number, text: string): FleetError {
-  const message = `Cannot ${what}: ${text === "" ? `Podman answers ${status}` : text}`;
+  const message = `Cannot ${what}: ${text === "" ? `Podman returned ${status}` : text}`;
   // Podman 4.3 returns 500 where later versions return 404 or 409, so match on the message.
   if (
     occursBefore(text, /\bname\b/i, "already in use") ||

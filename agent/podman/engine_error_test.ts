@@ -4,7 +4,7 @@ import { refusalOf } from "./engine_error.ts";
 
 const codeOf = (text: string) => refusalOf("create web.app", 500, text).code;
 
-Deno.test("refusalOf() knows Podman's words, in their order", () => {
+Deno.test("refusalOf() classifies Podman's messages, in order of precedence", () => {
   const cases = {
     E_ENGINE_NAME_TAKEN: [
       'creating container storage: the container name "web.app" is already in use by 3f. You have to remove it',
@@ -17,7 +17,7 @@ Deno.test("refusalOf() knows Podman's words, in their order", () => {
   for (const [code, texts] of Object.entries(cases)) for (const text of texts) assertEquals(codeOf(text), code, text);
 });
 
-Deno.test("refusalOf() reads the longest answer at the cost of its length", () => {
+Deno.test("refusalOf() reads the longest answer in linear time", () => {
   // Each of these words could begin a match whose end never comes.
   for (const word of ["name ", "unable to find "]) {
     assertEquals(codeOf(word.repeat(PODMAN_ANSWER_MAX_BYTES / word.length)), "E_ENGINE_REFUSED");

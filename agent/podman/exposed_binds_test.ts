@@ -2,12 +2,12 @@ import { assertEquals } from "@std/assert";
 import { agentConfig } from "../config.ts";
 import { exposedBinds } from "./exposed_binds.ts";
 
-Deno.test("exposedBinds(): links lead to what they name, on either side", async () => {
+Deno.test("exposedBinds() resolves symlinks on both sides", async () => {
   const directory = await Deno.realPath(await Deno.makeTempDir({ prefix: "binds-" }));
   const at = (path: string) => `${directory}/${path}`;
   try {
     for (const folder of ["device/etc", "data/fleet", "data/shop"]) await Deno.mkdir(at(folder), { recursive: true });
-    // The configuration is kept on another disk, and somebody has made a link to it.
+    // The configuration is kept on another disk, and someone has made a link to it.
     await Deno.symlink(at("data/fleet"), at("device/etc/harmony-fleet"));
     await Deno.symlink(at("device/etc"), at("data/shop/settings"));
     await Deno.writeTextFile(at("data/password"), "", { mode: 0o600 });

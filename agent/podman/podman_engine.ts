@@ -23,7 +23,7 @@ import { engineReference, specGenerator } from "./spec_generator.ts";
 /** Accepts any string; the size of the whole response is already limited. */
 const anyString: Decoder<string> = (value, path) => {
   if (typeof value === "string") return value;
-  throw engineError("E_ENGINE_ANSWER", `Cannot read an answer of Podman: ${path} is no text`);
+  throw engineError("E_ENGINE_ANSWER", `Cannot read Podman's response: ${path} is not a string`);
 };
 const seconds = integer(Number.MIN_SAFE_INTEGER);
 const listed = object({
@@ -113,7 +113,7 @@ export class PodmanEngine implements ContainerEngine {
   async pull(image: string, signal: AbortSignal): Promise<string> {
     const what = `pull ${image}`;
     // Podman returns 200 right away and reports the result at the end of the stream.
-    const noResult: PullEnd = { error: "Podman ended the answer without saying what came of it" };
+    const noResult: PullEnd = { error: "Podman's response ended without a result" };
     const ends: PullEnd[] = [];
     const query = { reference: engineReference(image), policy: "always" };
     const request = {
@@ -129,7 +129,7 @@ export class PodmanEngine implements ContainerEngine {
     const status = await this.#http.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
     const end = ends.at(-1) ?? noResult;
     if ("id" in end && status === 200) return end.id;
-    throw engineError("E_ENGINE_PULL", `Cannot ${what}: ${"error" in end ? end.error : `Podman answers ${status}`}`);
+    throw engineError("E_ENGINE_PULL", `Cannot ${what}: ${"error" in end ? end.error : `Podman returned ${status}`}`);
   }
 
   /** Read for each pull, so that credentials can be rotated without a restart. */
@@ -196,7 +196,7 @@ export class PodmanEngine implements ContainerEngine {
       return decoder(JSON.parse(body), "");
     } catch (error) {
       if (isFleetError(error, "E_ENGINE_ANSWER")) throw error;
-      throw engineError("E_ENGINE_ANSWER", `Cannot ${what}: Podman's answer is not understood`, error);
+      throw engineError("E_ENGINE_ANSWER", `Cannot ${what}: unexpected response from Podman`, error);
     }
   }
 }
@@ -236,7 +236,7 @@ function pullEnds(line: string): PullEnd[] {
  * @throws {FleetError} if the file or the login is unusable; messages never contain a secret
  */
 async function registryLogin(path: string, image: string): Promise<Record<string, string>> {
-  const guard = { what: "the logins of registries", maxBytes: REGISTRY_AUTH_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
+  const guard = { what: "the registry auth file", maxBytes: REGISTRY_AUTH_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
   const text = new TextDecoder().decode(await readGuardedFile(path, guard));
   const login = loginOf(text, image.split("/")[0] ?? "", path);
   if (login === undefined) return {};

@@ -55,7 +55,7 @@ export class PodmanHttp {
           answer.destroy();
           throw engineError(
             "E_ENGINE_ANSWER",
-            `Cannot ${request.what}: the answer has more than ${PODMAN_ANSWER_MAX_BYTES} bytes`,
+            `Cannot ${request.what}: the response is larger than ${PODMAN_ANSWER_MAX_BYTES} bytes`,
           );
         }
         parts.push(decoder.decode(chunk, { stream: true }));
@@ -154,10 +154,10 @@ class BoundedLine {
 }
 
 const SOCKET_ERRORS: Readonly<Record<string, string>> = {
-  ENOENT: "there is no socket",
-  ECONNREFUSED: "nobody listens at the socket",
-  EACCES: "the socket may not be opened",
-  EPERM: "the socket may not be opened",
+  ENOENT: "the socket does not exist",
+  ECONNREFUSED: "nothing is listening on the socket",
+  EACCES: "permission denied on the socket",
+  EPERM: "permission denied on the socket",
 };
 
 function asEngineError(what: string, error: unknown): unknown {

@@ -34,7 +34,7 @@ Deno.test("specGenerator(): every member, as Podman takes it", () => {
   });
 });
 
-Deno.test("specGenerator(): what is not said is left to image and engine", () => {
+Deno.test("specGenerator() leaves unset fields to the image and the engine", () => {
   assertEquals(generated(1), {
     name: "n",
     image: "localhost/metrics:1",

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { Blockers } from "./blockers.ts";
 
-Deno.test("Blockers says every cause until it is gone, and tells changes only", () => {
+Deno.test("Blockers lists each cause until it clears, and reports only changes", () => {
   let changes = 0;
   const blockers = new Blockers(() => changes++);
   blockers.set("updater", null);

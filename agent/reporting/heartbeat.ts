@@ -75,7 +75,7 @@ export class HeartbeatLoop {
           await this.#send();
           log.state("heartbeat", "sending heartbeats", {}, "debug");
         } catch (error) {
-          log.state("heartbeat", "a heartbeat could not be sent", { error: errorText(error) }, "warn");
+          log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
         }
       }
       await pause(clock, gapMs, signal);

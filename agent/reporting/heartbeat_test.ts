@@ -93,7 +93,7 @@ for (const [random, offsetMs] of [[0, -HEARTBEAT_JITTER_MS], [1, HEARTBEAT_JITTE
     }, random));
 }
 
-Deno.test("HeartbeatLoop tells a change soon, and never faster than its smallest gap", () =>
+Deno.test("HeartbeatLoop reports a change soon, and never faster than its smallest gap", () =>
   beating(async ({ clock, last, loop, set }) => {
     set({ attemptId: uuidOf(1), reason: "DiskLow", since: STARTED_AT }, "updater: away");
     loop.wake();
@@ -109,7 +109,7 @@ Deno.test("HeartbeatLoop tells a change soon, and never faster than its smallest
     assertEquals((await last())?.sequence, 3);
   }));
 
-Deno.test("HeartbeatLoop sends nothing while NATS is away, and survives writes that fail", () =>
+Deno.test("HeartbeatLoop sends nothing while NATS is down, and survives writes that fail", () =>
   beating(async ({ bus, clock, infos, last }) => {
     bus.disconnect();
     await clock.advance(10 * HEARTBEAT_INTERVAL_MS);

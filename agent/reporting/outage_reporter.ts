@@ -34,7 +34,7 @@ export class OutageReporter {
       case "reconnecting":
         return this.#begin();
       case "closed":
-        return this.#log.error("NATS was given up by its client, the agent begins anew");
+        return this.#log.error("the NATS client closed the connection permanently, restarting the agent");
       case "auth-error":
       case "error":
         return this.#error(status.kind, status.message);
@@ -44,13 +44,13 @@ export class OutageReporter {
   #begin(): void {
     if (this.#reported !== null) return;
     this.#reported = new Set();
-    this.#log.warn("NATS is away");
-    this.#setStatus("NATS is away, workloads go on");
+    this.#log.warn("disconnected from NATS");
+    this.#setStatus("disconnected from NATS, workloads keep running");
   }
 
   #error(kind: "auth-error" | "error", message: string): void {
     const reported = this.#reported;
-    const summary = kind === "auth-error" ? "NATS refuses the login" : "NATS reports an error";
+    const summary = kind === "auth-error" ? "NATS refused the login" : "NATS reported an error";
     // Outside an outage, only immediate repeats are suppressed.
     if (reported === null) return this.#log.state("nats-error", summary, { error: message }, "warn");
     const text = `${kind} ${message}`;

@@ -10,7 +10,7 @@ function reporter() {
   return { lines, summary, reporter: new OutageReporter(log, (text) => summary.push(text)) };
 }
 
-Deno.test("OutageReporter tells an outage of any length in a few lines", () => {
+Deno.test("OutageReporter reports an outage of any length in a few lines", () => {
   const { lines, summary, reporter: outage } = reporter();
   for (let tries = 0; tries < 1_000; tries++) {
     outage.onStatus({ kind: "disconnected" });
@@ -19,21 +19,26 @@ Deno.test("OutageReporter tells an outage of any length in a few lines", () => {
     outage.onStatus({ kind: "auth-error", message: "Authorization Violation" });
   }
   outage.onStatus({ kind: "connected", server: "s" });
-  assertEquals(lines, ["NATS is away", "NATS reports an error", "NATS refuses the login", "NATS is connected"]);
-  assertEquals(summary, ["NATS is away, workloads go on", "connected to NATS"]);
+  assertEquals(lines, [
+    "disconnected from NATS",
+    "NATS reported an error",
+    "NATS refused the login",
+    "NATS is connected",
+  ]);
+  assertEquals(summary, ["disconnected from NATS, workloads keep running", "connected to NATS"]);
   outage.onStatus({ kind: "disconnected" });
-  assertEquals(lines.at(-1), "NATS is away");
+  assertEquals(lines.at(-1), "disconnected from NATS");
 });
 
-Deno.test("OutageReporter tells an error of a connection that stands once", () => {
+Deno.test("OutageReporter logs an error on a live connection once", () => {
   const { lines, reporter: outage } = reporter();
   for (let tries = 0; tries < 100; tries++) outage.onStatus({ kind: "error", message: "permissions violation" });
-  assertEquals(lines, ["NATS reports an error"]);
+  assertEquals(lines, ["NATS reported an error"]);
 });
 
 for (const extra of [-1, 0, 1]) {
   const errors = OUTAGE_ERRORS_TOLD_MAX + extra;
-  Deno.test(`OutageReporter with ${errors} different errors tells at most ${OUTAGE_ERRORS_TOLD_MAX}`, () => {
+  Deno.test(`OutageReporter with ${errors} different errors reports at most ${OUTAGE_ERRORS_TOLD_MAX}`, () => {
     const { lines, reporter: outage } = reporter();
     outage.onStatus({ kind: "disconnected" });
     for (let server = 0; server < errors; server++) outage.onStatus({ kind: "error", message: `server ${server}` });

@@ -37,7 +37,7 @@ Deno.test("OwnDocument writes what differs, and the same only once", async () =>
   assertEquals((await bucket.get(DEVICE_ID))?.value, bytesOf({ n: 2 }));
 });
 
-Deno.test("OwnDocument refuses to overwrite what somebody else wrote, and reads it then", async () => {
+Deno.test("OwnDocument refuses to overwrite what someone else wrote, and reads it then", async () => {
   const { bucket, document } = await setUp();
   await document.write({ n: 1 });
   await bucket.put(DEVICE_ID, bytesOf({ n: 7 }));
@@ -56,7 +56,7 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("OwnDocument brings a lost document back once it looks", async () => {
+Deno.test("OwnDocument restores a lost document when it rereads it", async () => {
   const { broker, bucket, bus, document } = await setUp();
   await document.write({ n: 1 });
   broker.deleteBucket(BUCKETS.upgradeStatus);
@@ -77,7 +77,7 @@ for (const lost of ["applied", "not-applied"] as const) {
   });
 }
 
-Deno.test("OwnDocument takes what cannot be read for missing, and replaces it", async () => {
+Deno.test("OwnDocument treats an unreadable document as missing, and replaces it", async () => {
   const { bucket, document } = await setUp();
   for (const broken of [bytesOf("x"), bytesOf({ n: 1, pad: "x".repeat(100) }), new Uint8Array([0xff])]) {
     await bucket.put(DEVICE_ID, broken);

@@ -71,8 +71,10 @@ export async function diskProblem(
     await (await fs.openExisting(agentLock))?.close();
     return null;
   } catch (error) {
-    if (isFleetError(error, "E_FS_EROFS")) return `${agentStateDirectory} is on a read-only disk: no upgrade can begin`;
-    if (isFleetError(error, "E_FS_EIO")) return `${agentStateDirectory} cannot be read: the disk fails`;
+    if (isFleetError(error, "E_FS_EROFS")) {
+      return `${agentStateDirectory} is on a read-only disk: upgrades cannot start`;
+    }
+    if (isFleetError(error, "E_FS_EIO")) return `${agentStateDirectory} cannot be read: the disk is failing`;
     return null;
   }
 }

@@ -10,9 +10,9 @@ Deno.test("diskProblem() names a disk that turned read-only, and finds nothing w
     diskProblem({ openExisting: () => Promise.reject(new FleetError("Cannot open", { code })) }, PATHS);
   assertEquals(
     await problemOf("E_FS_EROFS"),
-    "/var/lib/harmony-fleet/agent is on a read-only disk: no upgrade can begin",
+    "/var/lib/harmony-fleet/agent is on a read-only disk: upgrades cannot start",
   );
-  assertEquals(await problemOf("E_FS_EIO"), "/var/lib/harmony-fleet/agent cannot be read: the disk fails");
+  assertEquals(await problemOf("E_FS_EIO"), "/var/lib/harmony-fleet/agent cannot be read: the disk is failing");
   assertEquals(await problemOf("E_FS_ENOSPC"), null);
   assertEquals(await diskProblem(new MemoryFileSystem(), PATHS), null);
 });
@@ -36,12 +36,12 @@ Deno.test("tokenExpiresMs() is null for what does not expire or is no token", ()
   }
 });
 
-Deno.test("certificatesExpireMs() passes over what is no certificate", () => {
+Deno.test("certificatesExpireMs() skips anything that is not a certificate", () => {
   assertEquals(certificatesExpireMs(""), null);
   assertEquals(certificatesExpireMs("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"), null);
 });
 
-Deno.test("tokenExpiresMs() reads the longest file of secrets at the cost of its length", () => {
+Deno.test("tokenExpiresMs() reads the longest file of secrets in linear time", () => {
   // Without a dot each letter could begin a token.
   const text = "a".repeat(SECRET_FILE_MAX_BYTES - 200);
   assertEquals(tokenExpiresMs(text), null);

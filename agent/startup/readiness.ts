@@ -41,7 +41,7 @@ export class ReadinessReporter {
   async wait(step: ReadinessStep, error: unknown, leftMs: number | null): Promise<void> {
     const why = bounded(errorText(error));
     this.#state = { step, blocked: why };
-    this.#log.state("startup", "startup waits", { step, why }, "warn");
+    this.#log.state("startup", "startup is waiting", { step, why }, "warn");
     const rest = leftMs === null ? "waiting" : `trying for ${Math.ceil(leftMs / 1_000)} s more`;
     await this.#notifier.notify({ status: formatReadinessStatus(step, `${why}, ${rest}`) });
   }

@@ -5,7 +5,7 @@ import { silentNotifier } from "../../lib/systemd/notify.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 
-/** Tries a step that works from a moment on. @returns when it was tried last, and how that ended */
+/** Retries a step that starts working at a given time. @returns the time and result of the last attempt */
 async function triedUntil(worksAtMs: number): Promise<readonly [number, string]> {
   const clock = new FakeClock();
   const reporter = new ReadinessReporter(silentNotifier, silentLogger);

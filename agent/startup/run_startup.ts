@@ -39,7 +39,7 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
     reporter,
   });
   const podmanError = await podmanProblem(options, signal);
-  await reporter.enter("clock", "looking at the clock");
+  await reporter.enter("clock", "checking the clock");
   const clockError = clockProblem(ports.clock.nowMs());
   if (clockError !== null) ports.log.warn("the clock is not set", { error: clockError.message });
   const session = await openSession(options, window, signal);
@@ -51,7 +51,7 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   const state = await awaitUpdater(options, session, signal);
   await reporter.enter("version", `this agent is ${facts.version}`);
   requireVersion(options, state);
-  await reporter.enter("snapshot", "taking the desired state");
+  await reporter.enter("snapshot", "loading the desired state");
   await window.retry("snapshot", () => session.desired.take(), signal);
   await reporter.enter("status", "publishing the transaction's status");
   await window.retry("status", () => publishActive(session, state), signal);
@@ -64,10 +64,10 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
  */
 async function podmanProblem({ ports, reporter }: StartupOptions, signal: AbortSignal): Promise<FleetError | null> {
   const { engine, log } = ports;
-  await reporter.enter("podman", engine === null ? "Podman is not enabled" : "reaching Podman");
+  await reporter.enter("podman", engine === null ? "Podman is not enabled" : "connecting to Podman");
   if (engine === null) return null;
   try {
-    log.debug("Podman is reached", { version: await engine.version(signal) });
+    log.debug("Podman is reachable", { version: await engine.version(signal) });
     return null;
   } catch (error) {
     signal.throwIfAborted();
@@ -83,7 +83,7 @@ async function awaitPodman(
   problem: FleetError,
   signal: AbortSignal,
 ): Promise<void> {
-  await reporter.enter("podman", "reaching Podman");
+  await reporter.enter("podman", "connecting to Podman");
   await reporter.wait("podman", problem, window.leftMs);
   session.heartbeats.wake();
   await window.retry("podman", async () => void await ports.engine?.version(signal), signal);
@@ -128,7 +128,7 @@ function requireVersion({ config, facts, ports }: StartupOptions, { transaction 
 async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
   if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
   if (await agentUpgrades.mirror(state)) return;
-  throw new FleetError("Cannot publish the status: somebody else wrote it", {
+  throw new FleetError("Cannot publish the status: another writer changed it", {
     code: "E_BUS_CONFLICT",
     retry: "transient",
     failureClass: "environment",
@@ -185,11 +185,11 @@ export function judgeVersion(
   const { phase, targetVersion, previousPath } = transaction;
   if (phase === "activating") {
     if (compiled === targetVersion) return { kind: "fits" };
-    return { kind: "wrong", message: `this agent is ${compiled}, the activation is of ${targetVersion}` };
+    return { kind: "wrong", message: `this agent is ${compiled}, but the updater is activating ${targetVersion}` };
   }
   const expected = phase === "committed" ? targetVersion : previousVersion(paths, previousPath);
   if (expected === undefined || expected === compiled) return { kind: "fits" };
-  return { kind: "differs", message: `this agent is ${compiled}, the journal in ${phase} lets expect ${expected}` };
+  return { kind: "differs", message: `this agent is ${compiled}, but the journal (${phase}) expects ${expected}` };
 }
 
 const STATE_DIRECTORY_MODE = 0o750;

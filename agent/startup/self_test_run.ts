@@ -146,7 +146,9 @@ async function runCheck(
 ): Promise<SelfTestCheck> {
   const { name } = check;
   const missing = check.needs.find((need) => failed.has(need));
-  if (missing !== undefined) return { name, result: "skipped", reason: `${missing} is not there`, durationMs: 0 };
+  if (missing !== undefined) {
+    return { name, result: "skipped", reason: `the ${missing} check did not pass`, durationMs: 0 };
+  }
   const startedMs = ports.clock.monotonicMs();
   const durationMs = () => Math.round(ports.clock.monotonicMs() - startedMs);
   try {

@@ -133,7 +133,7 @@ function mismatch({ attempt, digest }: ValidAgentIntent, facts: IntentFacts): Ag
   }
   const running = facts.updater?.transaction;
   if (running?.attemptId === attempt.attemptId && running.attemptDigest !== digest) {
-    return policy("UuidReused", `attemptId: ${attempt.attemptId} was accepted before with other content`);
+    return policy("UuidReused", `attemptId: ${attempt.attemptId} was already accepted with different content`);
   }
   return undefined;
 }
@@ -319,7 +319,7 @@ function endLeftover({ forwarding, intent, nowMs, published }: MirrorFacts): Mir
   }
   const at = new Date(nowMs).toISOString();
   const end: Omit<AgentRejection, "detail"> = published.phase === "preparing"
-    ? policy("Withdrawn", "the intent was withdrawn before the updater had it")
+    ? policy("Withdrawn", "the intent was withdrawn before it reached the updater")
     : { reason: "TransactionLost", failureClass: "internal", error: "the updater no longer knows this attempt" };
   const transitions = [...published.transitions, { phase: "failed", at, code: end.reason } as const];
   return {
@@ -333,7 +333,8 @@ export function decideMirror(facts: MirrorFacts): MirrorDecision {
   const { deviceId, lastDrain, published, transaction } = facts;
   if (transaction === null) return endLeftover(facts);
   if (transaction.status.deviceId !== deviceId) {
-    const error = `the updater's transaction is of device ${transaction.status.deviceId}, this device is ${deviceId}`;
+    const error =
+      `the updater's transaction belongs to device ${transaction.status.deviceId}, this device is ${deviceId}`;
     return { kind: "foreign", error };
   }
   const status = withDrainTime(transaction.status, lastDrain);

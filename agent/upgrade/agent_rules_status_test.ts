@@ -36,7 +36,7 @@ import {
 const AUTHOR = { deviceId: DEVICE_ID, bootId: "boot-1", nowMs: Date.parse(STARTED_AT) };
 const REJECTION = { reason: "WrongDevice", failureClass: "policy", error: "deviceId: no" } as const;
 
-/** The status as a reader of the wire gets it; what the contract does not take throws. */
+/** Round-trips a status through its decoder, which throws if it breaks the contract. */
 function onTheWire(status: AgentUpgradeStatus): AgentUpgradeStatus {
   const read = agentUpgradeStatus(JSON.parse(canonicalJson(status)), "");
   assertEquals(read, status);
@@ -49,7 +49,7 @@ function validIntent(digit: number) {
   return intent;
 }
 
-Deno.test("preparingStatus() tells of the attempt and its target", () => {
+Deno.test("preparingStatus() names the attempt and its target", () => {
   const intent = validIntent(1);
   const status = onTheWire(preparingStatus(intent, AUTHOR));
   assertEquals([status.phase, status.attemptId, status.attemptDigest], ["preparing", uuidOf(1), intent.digest]);
@@ -215,7 +215,7 @@ Deno.test("decideMirror(): of two that nobody wants any more, one that never end
   }
 });
 
-Deno.test("decideMirror() comes to rest: what it writes is the same at the next poll", () => {
+Deno.test("decideMirror() converges: the next poll writes nothing", () => {
   for (const phase of [...ACTIVE, ...ENDED]) {
     for (const other of UPGRADE_PHASES) {
       const facts = {

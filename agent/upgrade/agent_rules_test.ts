@@ -45,7 +45,7 @@ Deno.test("readIntent() keeps the document as it came and takes the digest over 
   assertEquals(intent.identity, identityOf({ attemptId: uuidOf(1), attemptDigest: intent.digest }));
 });
 
-Deno.test("readIntent() tells attempts with one UUID and other content apart", () => {
+Deno.test("readIntent() distinguishes attempts that share a UUID but differ in content", () => {
   const first = readIntent(bytesOf(attemptOf(1)), 1);
   const second = readIntent(bytesOf(attemptOf(1, { targetVersion: "3.0.0" })), 2);
   assertEquals(first.identity === second.identity, false);
@@ -161,7 +161,7 @@ Deno.test("decideIntent() never sends again what the updater knows, in whatever 
   }
 });
 
-Deno.test("decideIntent() never sends again what stands answered in NATS", () => {
+Deno.test("decideIntent() never resends an attempt whose final status is in NATS", () => {
   for (const phase of ["complete", "failed", "rollback-failed"] as const) {
     assertEquals(brief(decide(attemptOf(1), { published: statusOf(attemptOf(1), phase) })), "answered");
   }
@@ -189,7 +189,7 @@ Deno.test("decideIntent() does not send again what an updater without a journal 
   }
 });
 
-Deno.test("decideIntent() defers everything while the updater is away, busy or quarantined", () => {
+Deno.test("decideIntent() defers everything while the updater is down, busy or quarantined", () => {
   const wrong = attemptOf(1, { deviceId: "device-2" });
   for (const document of [attemptOf(1), wrong, "nonsense"]) {
     assertEquals(brief(decide(document, { updater: null })), "defer UpdaterUnavailable");
@@ -222,7 +222,7 @@ Deno.test("decideIntent() does not wait for a skew that cannot be known", () => 
   assertEquals(brief(decide(attemptOf(1), { clockSkewMs: null })), "forward");
 });
 
-Deno.test("decideIntent() says the same as long as an intent waits for the same, so that it is logged once", () => {
+Deno.test("decideIntent() keeps the deferral's text stable, so that it is logged once", () => {
   const changing: Partial<IntentFacts>[][] = [
     [{ nowMs: 1_000 }, { nowMs: 2_000 }],
     [{ clockSkewMs: CLOCK_SKEW_MAX_MS + 1 }, { clockSkewMs: CLOCK_SKEW_MAX_MS + 2 }],

@@ -1,4 +1,4 @@
-/** What happens between a look and the act that follows it. */
+/** Races between reading a state and acting on it. */
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { UPDATER_AWAY_AFTER_MS, UPDATER_POLL_ACTIVE_MS, UPDATER_POLL_IDLE_MS } from "../../contracts/limits.ts";
@@ -61,7 +61,7 @@ Deno.test("AgentUpgrades: an attempt refused as busy is sent as soon as the othe
     assertEquals(device.script.began, [uuidOf(1), uuidOf(2)]);
   }));
 
-Deno.test("AgentUpgrades: with a watch that tells nothing, the key is read when the running transaction ends", async () => {
+Deno.test("AgentUpgrades: with a watch that reports nothing, the key is read when the running transaction ends", async () => {
   const device = await new FakeDevice().prepare();
   device.script.place(attemptOf(1), "preparing");
   const life = await UpgradeLife.start(device, null, "beginning");
@@ -98,7 +98,7 @@ Deno.test("AgentUpgrades: what was refused and is not the intent any more was wi
     };
     await device.intend(attemptOf(2));
     await device.until("the newer one", () => device.script.began.join() === uuidOf(3));
-    // It was announced, so that its end is told; but as what it is now.
+    // It was announced, so it gets a final status, but as withdrawn.
     assertEquals(seen.filter((text) => text.startsWith("2")), ["2 preparing", "2 failed Withdrawn"]);
   }));
 

@@ -19,7 +19,7 @@ async function roomWith(installed: Uint8Array | null, free: number | null): Prom
   return await new InstallSpace(fs, PATHS, () => Promise.resolve(free)).freeFor(attempt);
 }
 
-Deno.test("an installed binary needs no room, so that a release can be taken back on a full disk", async () => {
+Deno.test("an installed binary needs no room, so that a release can be rolled back on a full disk", async () => {
   assertEquals(await roomWith(BYTES, 0), null);
 });
 

@@ -5,7 +5,7 @@ import { busError } from "../../lib/bus/bus_error.ts";
 import { FakeDevice, UpgradeLife } from "../../tests/fakes/agent_harness.ts";
 import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../tests/fakes/agent_samples.ts";
 
-/** Runs a test on a device, with one life of the loop that is ended after it. */
+/** Runs a test against a device with a running intent loop. */
 async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {
   const device = await new FakeDevice().prepare();
   const life = await UpgradeLife.start(device);
@@ -46,7 +46,7 @@ Deno.test("AgentUpgrades mirrors what ended while no agent ran, and what never h
     assertEquals(device.script.requests, 0);
   }));
 
-Deno.test("AgentUpgrades costs an idle device no traffic but the look from time to time", () =>
+Deno.test("AgentUpgrades causes no traffic on an idle device between periodic rereads", () =>
   onDevice(async (device, life) => {
     device.script.place(attemptOf(1), "committed");
     await untilPhase(device, "1 complete");
@@ -147,7 +147,7 @@ Deno.test("AgentUpgrades keeps a rejection back while a transaction is active", 
     assertEquals(await phaseOf(device), "2 failed WrongArchitecture");
   }));
 
-Deno.test("AgentUpgrades publishes what the updater refuses for good, and tries again what it refuses for now", () =>
+Deno.test("AgentUpgrades publishes what the updater refuses permanently, and tries again what it refuses for now", () =>
   onDevice(async (device, life) => {
     device.script.refuseNext = { code: "E_UNSUPPORTED_SCHEME", retryable: false };
     await device.intend(attemptOf(1));
@@ -201,7 +201,7 @@ Deno.test("AgentUpgrades defers while the clock is insane, the disk is low or th
     assertEquals(device.script.requests, 1);
   }));
 
-Deno.test("AgentUpgrades: an updater that is away changes nothing, is reported, and loses no intent", () =>
+Deno.test("AgentUpgrades: an updater that is down changes nothing, is reported, and loses no intent", () =>
   onDevice(async (device, life) => {
     device.script.place(attemptOf(1), "committed");
     await untilPhase(device, "1 complete");
@@ -233,7 +233,7 @@ Deno.test("AgentUpgrades: a journal of another device is reported and not mirror
     await device.until("report", () => life.blockers.text() !== undefined);
     assertEquals(
       life.blockers.text(),
-      "journal: the updater's transaction is of device device-2, this device is device-1",
+      "journal: the updater's transaction belongs to device device-2, this device is device-1",
     );
     assertEquals(await phaseOf(device), "none");
   }));
@@ -244,7 +244,7 @@ Deno.test("AgentUpgrades: a killed agent's successor sends what was announced an
   await device.intend(attemptOf(1));
   const life = await UpgradeLife.start(device);
   await untilBegan(device, 1);
-  // The first life is killed with the request on its way; the transaction goes on.
+  // The first life is killed with the request on its way; the transaction continues.
   await life.kill();
   const next = await UpgradeLife.start(device, { schema: 1, attemptId: uuidOf(1), drainMs: 321, at: STARTED_AT });
   device.script.move("activating");
@@ -312,7 +312,7 @@ Deno.test("AgentUpgrades: a full bucket costs an attempt nothing but time", () =
     assertEquals(device.script.requests, 1);
   }));
 
-Deno.test("AgentUpgrades: NATS away for longer than a whole upgrade; its end is published when NATS is back", () =>
+Deno.test("AgentUpgrades: NATS down for longer than a whole upgrade; its end is published when NATS is back", () =>
   onDevice(async (device, life) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -327,7 +327,7 @@ Deno.test("AgentUpgrades: NATS away for longer than a whole upgrade; its end is 
     await untilPhase(device, "1 failed NeverReady");
   }));
 
-Deno.test("AgentUpgrades: status and intent buckets made anew lose nothing that still matters", () =>
+Deno.test("AgentUpgrades: status and intent buckets recreated lose nothing that still matters", () =>
   onDevice(async (device) => {
     device.script.place(attemptOf(1), "committed");
     await untilPhase(device, "1 complete");

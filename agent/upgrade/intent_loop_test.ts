@@ -77,7 +77,7 @@ Deno.test("IntentCache knows nothing until the watch is current", () =>
     assertEquals([watch.informer.hasSynced, idOf(watch)], [true, uuidOf(1)]);
   }));
 
-Deno.test("IntentCache: a read that is older than what the watch has told changes nothing", () =>
+Deno.test("IntentCache ignores a read that is older than an informer event", () =>
   watching(async (bucket, watch) => {
     bucket.yield({ kind: "current" });
     await settle();
@@ -95,7 +95,7 @@ Deno.test("IntentCache: a read that is older than what the watch has told change
     assertEquals(idOf(watch), null);
   }));
 
-Deno.test("IntentCache: a key that does not come again after a loss is gone; a lower revision is news", () =>
+Deno.test("IntentCache drops a key that is missing after a relist, and accepts a lower revision", () =>
   watching(async (bucket, watch) => {
     bucket.yield({ kind: "entry", entry: entryOf(1, 9) });
     bucket.yield({ kind: "current" });
@@ -113,7 +113,7 @@ Deno.test("IntentCache: a key that does not come again after a loss is gone; a l
     assertEquals(idOf(watch), null);
   }));
 
-Deno.test("IntentCache begins a broken watch again", () =>
+Deno.test("IntentCache restarts a broken watch", () =>
   watching(async (bucket, watch, clock) => {
     bucket.fail = true;
     bucket.yield({ kind: "current" });

@@ -125,7 +125,7 @@ function expiry(
   return reject({
     reason: "Expired",
     failureClass: "policy",
-    error: `the attempt expired at ${expiresAt}, before the updater had accepted it`,
+    error: `the attempt expired at ${expiresAt}, before the updater accepted it`,
     detail: lastDeferral && `${lastDeferral.reason}: ${lastDeferral.detail}`,
   });
 }
@@ -135,7 +135,7 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   if (updater === null) return DEFERRALS.unavailable;
   if (updater.ledgerProblem !== undefined) return defer("UpdaterRefused", updater.ledgerProblem);
   if (!updater.capabilities.includes(APT_FULL_UPGRADE_V1)) {
-    const error = `updater ${updater.updaterVersion} cannot upgrade the system of this device`;
+    const error = `updater ${updater.updaterVersion} does not support system upgrades on this device`;
     return reject({ reason: "UnsupportedOperation", failureClass: "policy", error });
   }
   if (updater.busy) return DEFERRALS.busy;

@@ -38,7 +38,7 @@ Deno.test("SystemUpgrades sends once, mirrors every phase, and adds the first he
     assertEquals([whole?.attemptDigest, device.ledger.requests], [status.attemptDigest, 1]);
   }));
 
-Deno.test("SystemUpgrades tells a success at once, and its heartbeat when the broker has one", () =>
+Deno.test("SystemUpgrades reports a success at once, and its heartbeat when the broker has one", () =>
   onDevice(async (device) => {
     device.beating = false;
     await device.intend(1);
@@ -89,7 +89,7 @@ Deno.test("SystemUpgrades takes the heartbeat of a second boot where the first o
   await after.kill();
 });
 
-Deno.test("SystemUpgrades keeps the first heartbeat that an earlier life recorded", async () => {
+Deno.test("SystemUpgrades keeps the first heartbeat that an earlier process recorded", async () => {
   const device = await new FakeSystemDevice().prepare();
   const before = new SystemUpgradeLife(device);
   await device.intend(1);
@@ -140,7 +140,7 @@ Deno.test("SystemUpgrades rejects what it cannot read, what is not its own, and 
     assertEquals(device.ledger.requests, 0);
   }));
 
-Deno.test("SystemUpgrades defers with a visible reason, and goes on by itself", () =>
+Deno.test("SystemUpgrades defers with a visible reason, and continues by itself", () =>
   onDevice(async (device, life) => {
     const deferred = (reason: string) =>
       device.until(
@@ -207,7 +207,7 @@ Deno.test("SystemUpgrades waits for the repair of a corrupt ledger, and says so"
     await device.until("the run", () => device.ledger.began.length === 1);
   }));
 
-Deno.test("SystemUpgrades takes final refusals for failures, each with its reason", () =>
+Deno.test("SystemUpgrades turns permanent refusals into failures, each with its reason", () =>
   onDevice(async (device) => {
     const codes = [
       ["E_UUID_REUSED", "AttemptReused"],
@@ -247,7 +247,7 @@ Deno.test("SystemUpgrades believes the updater that an attempt has expired where
     assertEquals(device.ledger.began, []);
   }));
 
-Deno.test("SystemUpgrades is there for an outage of NATS, and catches up after it", () =>
+Deno.test("SystemUpgrades survives a NATS outage and catches up afterwards", () =>
   onDevice(async (device, life) => {
     await device.intend(1);
     await device.untilStatus(1, "checking");

@@ -99,7 +99,7 @@ export class UpdaterMonitor {
     blockers.set("ledger", state.ledgerProblem ?? null);
     blockers.set("link", state.linkProblem ?? null);
     blockers.set("updater's journal", state.journalProblem ?? null);
-    log.state("updater", "the updater answers", this.#summary);
+    log.state("updater", "the updater is reachable", this.#summary);
     return state;
   }
 
@@ -121,7 +121,7 @@ export class UpdaterMonitor {
     if (clock.monotonicMs() - this.#answeredMs < awayAfterMs) return;
     this.#summary = undefined;
     blockers.set("updater", why);
-    log.state("updater", "the updater does not answer", { error: why }, "warn");
+    log.state("updater", "the updater is unreachable", { error: why }, "warn");
   }
 }
 

@@ -102,7 +102,7 @@ async function isImageThere(
   // Someone pruned the image after the pull, or the reference resolves differently on the device.
   if (state?.kind === "done") {
     puller.forget(key);
-    throw engineError("E_ENGINE_NO_IMAGE", `Cannot find ${image}: it was pulled and is not on the device`);
+    throw engineError("E_ENGINE_NO_IMAGE", `Cannot find ${image}: it is missing after a successful pull`);
   }
   puller.want(key, image);
   return false;
@@ -152,7 +152,7 @@ async function mutate(
 }
 
 function planned<T>(value: T | null | undefined): T {
-  if (value === null || value === undefined) throw new Error("a step is planned for a container that there is not");
+  if (value === null || value === undefined) throw new Error("a step is planned for a container that does not exist");
   return value;
 }
 
@@ -230,12 +230,12 @@ async function rollBack(
   } catch (error) {
     if (failure === null || !(error instanceof StepFailure)) throw error;
     const { error: why, reason } = failure;
-    throw new StepFailure(reason, `${why}; nor does the previous container start again: ${error.message}`);
+    throw new StepFailure(reason, `${why}; the previous container also failed to start: ${error.message}`);
   }
   // If this fails, the next pass removes it.
   await during("remove", () => engine.remove(created)).catch(() => {});
   if (failure === null) return { kind: "closed" };
-  const error = bounded(`the previous container runs again: ${failure.error}`);
+  const error = bounded(`rolled back to the previous container: ${failure.error}`);
   return { kind: "rolled-back", failure: { reason: failure.reason, error } };
 }
 
@@ -262,14 +262,14 @@ async function isProven(
   while (true) {
     onProgress();
     const container = (await engine.list(labels)).find((found) => found.id === id);
-    if (container === undefined) throw new StepFailure("ContainerFailed", "was removed right after its start");
+    if (container === undefined) throw new StepFailure("ContainerFailed", "was removed right after starting");
     if (container.phase === "exited") {
       if (!shouldStart(container, wanted) && container.exitCode === 0) return true;
-      throw new StepFailure("ContainerFailed", `ended with code ${container.exitCode} right after its start`);
+      throw new StepFailure("ContainerFailed", `exited with code ${container.exitCode} right after starting`);
     }
     startedAtS ??= container.startedAtS;
     if (container.startedAtS !== startedAtS) {
-      throw new StepFailure("ContainerRestarts", "ended right after its start, and was started again by Podman");
+      throw new StepFailure("ContainerRestarts", "exited right after starting and was restarted by Podman");
     }
     const runsMs = clock.monotonicMs() - sinceMs;
     if (runsMs < provenMs) {
@@ -277,11 +277,11 @@ async function isProven(
       continue;
     }
     if (container.phase !== "running") {
-      throw new StepFailure("ContainerFailed", `is ${container.state} right after its start`);
+      throw new StepFailure("ContainerFailed", `is ${container.state} right after starting`);
     }
     if (healthCheck === undefined || container.health === "healthy") return true;
     if (container.health === "unhealthy" || runsMs > longestStartMs(healthCheck)) {
-      throw new StepFailure("ContainerUnhealthy", "its health check fails after its start");
+      throw new StepFailure("ContainerUnhealthy", "did not pass its first health check");
     }
     // A health check can take longer than a drain allows.
     if (signal.aborted) return false;
@@ -326,7 +326,7 @@ class StepFailure extends Error {
  * @throws {StepFailure} if the engine refuses or times out; other slots may still succeed
  * @throws {FleetError} `E_ENGINE_UNREACHABLE`
  */
-export async function during<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {
+async function during<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {

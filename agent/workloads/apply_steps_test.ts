@@ -1,6 +1,6 @@
 /**
  * A container that serves is replaced by one that runs, or serves on: whatever the new one does, and whenever the agent is
- * told to end.
+ * asked to stop.
  *
  * @module
  */
@@ -35,7 +35,7 @@ function replaceTest(name: string, test: (world: WorkloadWorld) => Promise<void>
 
 const stops = (world: WorkloadWorld) => world.changes().filter((call) => call === "stop web-1.app").length;
 
-replaceTest("a program that is not there brings the old container back, and is not tried for ever", async (world) => {
+replaceTest("a program that is not there brings the old container back, and is not tried forever", async (world) => {
   const [old] = world.engine.all;
   world.engine.broken.set("web-1.app_next", 'exec: "/bin/srve": no such file or directory');
   world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
@@ -46,7 +46,7 @@ replaceTest("a program that is not there brings the old container back, and is n
   assertEquals(reason, "StartFailed");
   assertEquals(
     error,
-    'app: the previous container runs again: Cannot start web-1.app_next: exec: "/bin/srve": no such file or directory',
+    'app: rolled back to the previous container: Cannot start web-1.app_next: exec: "/bin/srve": no such file or directory',
   );
   await world.clock.advance(REPLACE_RETRY_MS - 60_000);
   assertEquals(stops(world), 1);
@@ -75,7 +75,7 @@ replaceTest("a port that moves from one container to another gets there at once"
   assertEquals(world.running(), ["web-1.app", "web-2.app"]);
 });
 
-replaceTest("what was taken back is known to the next agent", async (world) => {
+replaceTest("what was rolled back is known to the next agent", async (world) => {
   world.engine.broken.set("web-1.app_next", "no such file or directory");
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
@@ -90,18 +90,18 @@ replaceTest("what was taken back is known to the next agent", async (world) => {
   assertEquals(stops(world), 1);
 });
 
-replaceTest("a container that ends right after its start is taken back", async (world) => {
+replaceTest("a container that ends right after starting is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.engine.after = (_, what) => {
     if (what === "start web-1.app_next") world.engine.exit(world.engine.named("web-1.app_next")?.id ?? "", 3);
   };
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
-  assertStringIncludes(world.life.view("web-1")?.error ?? "", "ended with code 3 right after its start");
+  assertStringIncludes(world.life.view("web-1")?.error ?? "", "exited with code 3 right after starting");
   assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
 });
 
-replaceTest("a container that Podman starts again right after its start is taken back", async (world) => {
+replaceTest("a container that Podman starts again right after starting is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
@@ -109,6 +109,15 @@ replaceTest("a container that Podman starts again right after its start is taken
   world.engine.restart(world.engine.named("web-1.app_next")?.id ?? "");
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertEquals(world.life.view("web-1")?.reason, "ContainerRestarts");
+  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+});
+
+replaceTest("a container that is no longer running when its time is up is rolled back", async (world) => {
+  const [old] = world.engine.all;
+  world.desire([entryOf(1, [NEW], 2)]);
+  await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
+  world.engine.alter(world.engine.named("web-1.app_next")?.id ?? "", { phase: "created", state: "initialized" });
+  await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
 });
 
@@ -155,7 +164,7 @@ replaceTest("a health check that fails, or never says anything, brings the old c
   }
 });
 
-replaceTest("an agent that is told to end does not wait for a health check", async (world) => {
+replaceTest("an agent that is asked to stop does not wait for a health check", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [CHECKED], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
@@ -170,20 +179,20 @@ replaceTest("where neither starts, both are tried until one does", async (world)
   world.engine.broken.set("web-1.app", "bind: address already in use");
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
-  assertStringIncludes(world.life.view("web-1")?.error ?? "", "nor does the previous container start again");
+  assertStringIncludes(world.life.view("web-1")?.error ?? "", "the previous container also failed to start");
   world.engine.broken.delete("web-1.app");
   await world.until("the old one", () => world.running().length === 1, 600_000);
   assertEquals(world.running(), ["web-1.app"]);
 });
 
-replaceTest("another wish ends one that has not proved itself", async (world) => {
+replaceTest("a new target cancels a replacement that is still being verified", async (world) => {
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
   world.desire([]);
   await world.until("gone", () => world.engine.all.length === 0, 60_000);
 });
 
-/** Calls of one whole replacement, from the wish on. */
+/** The engine calls of one complete replacement. */
 async function replacementCalls(world: WorkloadWorld): Promise<number> {
   const first = world.engine.calls.length;
   world.desire([entryOf(1, [NEW], 2)]);
@@ -194,7 +203,7 @@ async function replacementCalls(world: WorkloadWorld): Promise<number> {
   return world.engine.calls.length - first;
 }
 
-Deno.test("a replacement: an agent that is told to end at any moment leaves a container that runs", async () => {
+Deno.test("a replacement: an agent that is asked to stop at any moment leaves a container that runs", async () => {
   let calls = 0;
   await withOld(async (world) => void (calls = await replacementCalls(world)));
   assert(calls > 8, `${calls} calls`);
@@ -212,7 +221,7 @@ Deno.test("a replacement: an agent that is told to end at any moment leaves a co
       await world.clock.advanceUntil(world.life.gate.idle(), DRAIN_MUTATION_TIMEOUT_MS);
       assertEquals(world.running().length, 1, `reported to end at ${ended}: ${JSON.stringify(world.engine.all)}`);
       await world.clock.advanceUntil(world.life.ended, 1_000);
-      // The next agent finishes what this one took back.
+      // The next agent finishes what this one rolled back.
       const life = world.begin();
       await world.until(`ready after ${ended}`, () => life.view("web-1")?.phase === "ready");
       assertEquals(world.engine.all.map(({ name }) => name), ["web-1.app"]);
@@ -221,7 +230,7 @@ Deno.test("a replacement: an agent that is told to end at any moment leaves a co
 });
 
 Deno.test("a replacement: the longest stop and the proof of the new container fit into a drain", () => {
-  // The old container takes all its time, or the new one does when it is taken back; never both in one drain.
+  // The old container takes all its time, or the new one does when it is rolled back; never both in one drain.
   assertLess(CONTAINER_STOP_MAX_S * 1_000 + CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS);
 });
 

@@ -30,12 +30,12 @@ Deno.test("specDigests(): every member but the pull policy makes another contain
   );
   assertEquals(new Set(digests).size, changes.length + 1);
   assertEquals(specDigests({ ...BARE, pullPolicy: "always" }), specDigests(BARE));
-  // Words in another order are other words; variables in another order are the same.
+  // The order of arguments matters; that of variables does not.
   assertNotEquals(specDigests({ ...BARE, command: ["a", "b"] }), specDigests({ ...BARE, command: ["b", "a"] }));
   assertEquals(specDigests({ ...BARE, env: { A: "1", B: "2" } }), specDigests({ ...BARE, env: { B: "2", A: "1" } }));
 });
 
-Deno.test("containerSpec(): a container carries whose it is, over whatever its deployment says", () => {
+Deno.test("containerSpec(): ownership labels override the deployment's labels", () => {
   const app = containerOf("app", { labels: { team: "shop" } });
   const owner = ownerOf(entryOf(1, [app], 4), app);
   const spec = containerSpec(app, owner, "web-1.app");

@@ -113,7 +113,7 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
   const restarts = facts.restartsOf(slot);
   if (container.phase === "running") {
     if (restarts === 0) return wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
-    const error = `was started again ${restarts} time${restarts === 1 ? "" : "s"} in the last minutes`;
+    const error = `restarted ${restarts} time${restarts === 1 ? "" : "s"} in the last few minutes`;
     return { state: "restarting", reason: "ContainerRestarts", error };
   }
   if (container.phase === "other") return pausedOrBusy(container.state);
@@ -121,10 +121,14 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
     const code = container.exitCode;
     if (!shouldStart(container, wanted)) {
       if (hasSucceeded(container)) return { state: "completed" };
-      return { state: "failed", reason: "ContainerFailed", error: `ended with code ${code}, and is not started again` };
+      return {
+        state: "failed",
+        reason: "ContainerFailed",
+        error: `exited with code ${code} and will not be restarted`,
+      };
     }
     // We may have listed the container between its exit and Podman's restart.
-    if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error: `ended with code ${code}` };
+    if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error: `exited with code ${code}` };
     return { state: "restarting", reason: "ContainerEnded" };
   }
   return { state: steps.length === 0 ? "running" : "pending" };
@@ -133,7 +137,7 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
 function healthView({ health }: EngineContainer): SlotView {
   if (health === "healthy") return { state: "running" };
   if (health !== "unhealthy") return { state: "pending", reason: "ContainerStarting" };
-  return { state: "failed", reason: "ContainerUnhealthy", error: "runs, and its health check fails" };
+  return { state: "failed", reason: "ContainerUnhealthy", error: "is running, but its health check fails" };
 }
 
 /** Whether a slot is only waiting for its container's first health check result. */
@@ -146,7 +150,7 @@ export function awaitsHealth({ state, wanted }: SlotPlan): boolean {
 
 function pausedOrBusy(state: string): SlotView {
   if (state !== "paused") return { state: "pending", reason: "ContainerBusy" };
-  return { state: "failed", reason: "ContainerPaused", error: "somebody has paused the container" };
+  return { state: "failed", reason: "ContainerPaused", error: "was paused manually" };
 }
 
 /** With Podman disabled, every desired deployment fails with `PodmanDisabled`. */

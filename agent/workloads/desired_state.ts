@@ -81,7 +81,7 @@ export function readSnapshot(deviceId: string, values: readonly SnapshotValue[])
   }
   const found = entries.size + unreadable.size;
   if (found > DESIRED_ENTRIES_MAX) {
-    throw new FleetError(`Cannot take the desired state: it has ${found} entries, at most ${DESIRED_ENTRIES_MAX}`, {
+    throw new FleetError(`Cannot apply the desired state: it has ${found} entries, at most ${DESIRED_ENTRIES_MAX}`, {
       code: "E_DESIRED_TOO_MANY",
       failureClass: "policy",
     });
@@ -113,10 +113,12 @@ function entryAt(token: string, value: Uint8Array): HeldEntry {
 function incompleteness(held: HeldState, { generation, entries, unreadable }: DesiredSnapshot): string | undefined {
   if (generation === null) return "the device's generation is missing or unreadable";
   const found = entries.size + unreadable.size;
-  if (generation.entries !== found) return `the generation counts ${generation.entries} entries, there are ${found}`;
+  if (generation.entries !== found) {
+    return `the generation counts ${generation.entries} entries, but there are ${found}`;
+  }
   // A bucket restored from an old backup must not undo what was deployed since.
   if (generation.generation >= held.generation) return undefined;
-  return `the generation is ${generation.generation}, it has been ${held.generation}`;
+  return `the generation is ${generation.generation}, but was already ${held.generation}`;
 }
 
 export function applySnapshot(held: HeldState, snapshot: DesiredSnapshot): DesiredChange {
@@ -158,11 +160,11 @@ export function readWorkload(document: unknown): DesiredWorkload {
   if (schema > DESIRED_ENTRY_SCHEMA_NEWEST) {
     return unusable(
       "UnknownWorkload",
-      `the entry has schema ${schema}, this agent knows ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
+      `the entry has schema ${schema}, this agent supports up to ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
     );
   }
   if (podmanV0 === undefined) {
-    return unusable("UnknownWorkload", "the entry has no podmanV0, the one kind of workload that this agent knows");
+    return unusable("UnknownWorkload", "the entry has no podmanV0, the only workload type that this agent supports");
   }
   try {
     const { podmanV0 } = desiredDeployment(document, "");

@@ -70,7 +70,7 @@ export class DesiredStateFollower {
     } catch (error) {
       if (!isFleetError(error)) throw error;
       blockers.set("desired-state", errorText(error));
-      log.state("desired-state", "the desired state cannot be taken", { error: errorText(error) }, "error");
+      log.state("desired-state", "cannot apply the desired state", { error: errorText(error) }, "error");
       return undefined;
     }
   }
@@ -127,12 +127,12 @@ export class DesiredStateFollower {
     const { blockers, log } = this.#options;
     const [[token, error] = []] = unreadable;
     const problems = [
-      ...(kept.length > 0 && incomplete !== undefined ? [`nothing is removed, since ${incomplete}`] : []),
-      ...(token === undefined ? [] : [`${unreadable.size} entries cannot be read, one is ${token}: ${error}`]),
+      ...(kept.length > 0 && incomplete !== undefined ? [`removing nothing because ${incomplete}`] : []),
+      ...(token === undefined ? [] : [`${unreadable.size} entries are unreadable, including ${token}: ${error}`]),
     ];
     blockers.set("desired-state", problems.length === 0 ? null : problems.join("; "));
     const counts = { entries: held.entries.size, unreadable: unreadable.size };
-    log.state("desired-state", "desired state taken", { ...counts, generation: held.generation, incomplete });
+    log.state("desired-state", "desired state loaded", { ...counts, generation: held.generation, incomplete });
     if (added.length + changed.length + removed.length + kept.length === 0) return;
     const numbers = { added: added.length, changed: changed.length, removed: removed.length, kept: kept.length };
     log.state("desired-change", "desired state changed", { ...counts, ...numbers, incomplete });

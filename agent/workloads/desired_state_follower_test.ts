@@ -85,7 +85,7 @@ Deno.test("DesiredStateFollower follows additions and removals", () =>
     assertEquals([held(), fixture.blockers.text()], ["2", undefined]);
   }));
 
-Deno.test("DesiredStateFollower removes nothing when the bucket is made anew, says so, and recovers", () =>
+Deno.test("DesiredStateFollower removes nothing when the bucket is recreated, says so, and recovers", () =>
   following(async (fixture, held) => {
     await fixture.desire(1, 2);
     await fixture.clock.advance(1_000);
@@ -95,7 +95,7 @@ Deno.test("DesiredStateFollower removes nothing when the bucket is made anew, sa
     await fixture.prepare();
     await fixture.clock.advance(60_000);
     assertEquals(held(), "12");
-    assertEquals(fixture.blockers.text()?.startsWith("desired-state: nothing is removed, since"), true);
+    assertEquals(fixture.blockers.text()?.startsWith("desired-state: removing nothing because"), true);
     await fixture.desire(2, 3);
     await fixture.clock.advance(60_000);
     assertEquals([held(), fixture.blockers.text()], ["23", undefined]);
@@ -120,7 +120,7 @@ Deno.test("DesiredStateFollower reports entries that cannot be read", () =>
     await bucket.put(`${DEVICE_ID}.${uuidOf(1)}`, bytesOf("broken"));
     await fixture.clock.advance(1_000);
     assertEquals(held(), "");
-    assertEquals(fixture.blockers.text()?.startsWith("desired-state: 1 entries cannot be read, one is 1"), true);
+    assertEquals(fixture.blockers.text()?.startsWith("desired-state: 1 entries are unreadable, including 1"), true);
   }));
 
 Deno.test("DesiredStateFollower tries again after a snapshot that did not complete, without another change", () =>

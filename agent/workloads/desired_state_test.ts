@@ -72,7 +72,7 @@ Deno.test("readSnapshot() does not take an entry whose key names another deploym
   assertEquals(unreadable.get(B), `deploymentId: is ${A}, the key says ${B}`);
 });
 
-Deno.test("readSnapshot() takes an unreadable generation for a missing one", () => {
+Deno.test("readSnapshot() treats an unreadable generation as missing", () => {
   const snapshot = readSnapshot(DEVICE_ID, [{ key: `${DEVICE_ID}._generation`, value: bytesOf("x") }]);
   assertEquals([snapshot.generation, snapshot.unreadable.size], [null, 0]);
 });

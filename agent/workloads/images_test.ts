@@ -1,8 +1,10 @@
 /** Images of a device whose deployment changes again and again. */
 import { assertEquals } from "@std/assert";
 import { UNUSED_IMAGES_KEPT } from "../../contracts/limits.ts";
+import { WORKLOAD_RESYNC_MS } from "../../contracts/limits_deployments.ts";
 import { containerOf, entryOf, IMAGE } from "../../tests/fakes/workload_samples.ts";
 import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
+import { engineError } from "../podman/engine_error.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;
 
@@ -18,9 +20,9 @@ async function deploy(world: WorkloadWorld, version: number): Promise<void> {
   await world.clock.advance(60_000);
 }
 
-Deno.test("of the images that the agent has fetched, those that were used last stay, and no others", async () => {
+Deno.test("only the most recently used of the pulled images are kept", async () => {
   await WorkloadWorld.use(async (world) => {
-    // Brought by somebody else, and never used.
+    // Brought by someone else, and never used.
     world.engine.images.add("registry.example/loaded:1");
     world.begin();
     for (let version = 1; version <= 4; version++) await deploy(world, version);
@@ -47,7 +49,7 @@ Deno.test("of the images that the agent has fetched, those that were used last s
   });
 });
 
-Deno.test("an image stays while a snapshot proves nothing, and while somebody else's container uses it", async () => {
+Deno.test("an image stays while a snapshot proves nothing, and while someone else's container uses it", async () => {
   await WorkloadWorld.use(async (world) => {
     world.begin();
     await deploy(world, 1);
@@ -61,5 +63,23 @@ Deno.test("an image stays while a snapshot proves nothing, and while somebody el
     world.begin();
     await world.clock.advance(600_000);
     assertEquals([...world.engine.images], images);
+  });
+});
+
+Deno.test("an image that cannot be removed is retried at the resync interval and is not a Podman outage", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const removeImage = world.engine.removeImage.bind(world.engine);
+    let attempts = 0;
+    world.engine.removeImage = () => {
+      attempts++;
+      return Promise.reject(engineError("E_ENGINE_REFUSED", "Cannot remove the image: a layer is corrupt"));
+    };
+    world.begin();
+    for (let version = 1; version <= UNUSED_IMAGES_KEPT + 2; version++) await deploy(world, version);
+    attempts = 0;
+    await world.clock.advance(10 * WORKLOAD_RESYNC_MS);
+    assertEquals([attempts, world.life.blockers.text()], [10, undefined]);
+    world.engine.removeImage = removeImage;
+    await world.until("the removal", () => !world.engine.images.has(versionOf(1)));
   });
 });

@@ -81,7 +81,7 @@ export class KeptWorkloadsFile implements KeptWorkloadsStore {
       this.#written = canonicalJson(kept);
       return kept;
     } catch (error) {
-      this.#failed("what was kept of the containers cannot be read", error);
+      this.#failed("cannot read the saved workload state", error);
       return NOTHING_KEPT;
     }
   }
@@ -93,7 +93,7 @@ export class KeptWorkloadsFile implements KeptWorkloadsStore {
       await replaceFile(this.#fs, this.#path, new TextEncoder().encode(`${text}\n`), { mode: 0o640 });
       this.#written = text;
     } catch (error) {
-      this.#failed("what is kept of the containers cannot be written", error);
+      this.#failed("cannot save the workload state", error);
     }
   }
 

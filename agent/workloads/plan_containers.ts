@@ -128,7 +128,7 @@ function unusableDeployments(held: HeldState): Map<string, Problem> {
     containers -= workload.containers.length;
     found.set(token, {
       reason: "TooManyContainers",
-      error: `with it the device would have more than ${DEVICE_CONTAINERS_MAX} containers`,
+      error: `it would bring the device to more than ${DEVICE_CONTAINERS_MAX} containers`,
     });
   }
   return found;
@@ -149,7 +149,7 @@ function removalSteps({ container }: Own): Step[] {
 
 function planRemoval(key: string, found: readonly Own[]): SlotPlan {
   const [first] = found;
-  if (first === undefined) throw new Error("a place without a container is planned for removal");
+  if (first === undefined) throw new Error("a slot without a container is planned for removal");
   return { key, owner: first.owner, state: { kind: "stale" }, steps: found.flatMap(removalSteps) };
 }
 

@@ -1,6 +1,6 @@
 /**
- * From any state, under any wish, taking the planned steps ends with what is desired, touches nothing that is foreign or
- * already right, and does so from wherever it was cut short.
+ * From any state and for any target, the planned steps reach the desired state, touch nothing that is foreign or
+ * already right, and does so from wherever it was interrupted.
  *
  * @module
  */
@@ -88,7 +88,7 @@ function foreign(engine: FakeEngine): EngineContainer[] {
   return engine.all.filter(({ labels }) => Object.keys(labels).length === 0);
 }
 
-/** Whether somebody else's container has one of the names that a place needs: that is for people to solve. */
+/** Whether a foreign container has a name that a slot needs, which only a person can resolve. */
 function isTaken(engine: FakeEngine, owner: Pick<Ownership, "container" | "deployment">): boolean {
   return foreign(engine).some(({ name }) => name === podmanName(owner) || name === successorName(owner));
 }
@@ -128,7 +128,7 @@ function assertConverged(held: HeldState, engine: FakeEngine, what: string): voi
   assertEquals(orphans.map(({ name }) => name), [], what);
 }
 
-Deno.test("planned steps converge from any state, cut short anywhere, and touch nothing else", async () => {
+Deno.test("planned steps converge from any state, interrupted anywhere, and touch nothing else", async () => {
   const seed = Number(Deno.env.get("SEED") ?? freshSeed());
   const next = seededRandom(seed);
   const random: Random = (bound) => Math.floor(next() * bound);
@@ -138,7 +138,7 @@ Deno.test("planned steps converge from any state, cut short anywhere, and touch 
     engine.images.add(IMAGE);
     randomContainers(random, engine);
     const before = foreign(engine);
-    // Two wishes one after the other: the second meets what the first has left.
+    // Two targets in a row: the second starts from whatever the first left.
     for (const held of [randomHeld(random), randomHeld(random)]) {
       const right = rightAtFirst(held, engine);
       for (let pass = 0;; pass++) {
@@ -161,7 +161,7 @@ Deno.test("planned steps converge from any state, cut short anywhere, and touch 
   }
 });
 
-Deno.test("the identity of a place has no other spelling", () => {
+Deno.test("the format of a slot key is fixed", () => {
   const { slots } = planContainers(DEVICE_ID, heldOf([entryOf(1, [containerOf("app")])]), []);
   assertEquals(slots.map(({ key }) => key), [`${uuidOf(1)}/app`]);
 });

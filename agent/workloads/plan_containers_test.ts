@@ -30,7 +30,7 @@ function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
   return planContainers(DEVICE_ID, held, containers).slots.flatMap(({ steps }) => steps.map(shown));
 }
 
-Deno.test("planContainers(): nothing there is pulled, made and started", () => {
+Deno.test("planContainers(): a missing container is pulled, created and started", () => {
   assertEquals(steps(heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
   const always = entryOf(1, [containerOf("app", { pullPolicy: "always" })]);
   assertEquals(steps(heldOf([always]))[0], "pull always");
@@ -58,7 +58,7 @@ Deno.test("planContainers(): what serves is replaced in one step", () => {
   ]);
 });
 
-Deno.test("planContainers(): what has ended well, or never ran, goes before its successor starts", () => {
+Deno.test("planContainers(): a container that completed or never ran is removed before its successor starts", () => {
   const job = containerOf("app", { restartPolicy: "on-failure" });
   const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
@@ -74,7 +74,7 @@ Deno.test("planContainers(): what has ended well, or never ran, goes before its 
   }
 });
 
-Deno.test("planContainers(): a replacement that was cut short goes on from where it stands", () => {
+Deno.test("planContainers(): an interrupted replacement resumes where it stopped", () => {
   const image = containerOf("app", { image: "localhost/app:2" });
   const changed = entryOf(1, [image], 2);
   const held = heldOf([changed]);
@@ -88,7 +88,7 @@ Deno.test("planContainers(): a replacement that was cut short goes on from where
   assertEquals(steps(held, next), ["start next", "rename next web-1.app"]);
   assertEquals(steps(held, { ...next, name: "web-1.app" }), ["start next"]);
   assertEquals(steps(held, { ...next, phase: "running" }), ["rename next web-1.app"]);
-  // The wish changed again meanwhile: the half-made successor goes, and the old one serves until the next one is there.
+  // The target changed again meanwhile: the half-made successor goes, and the old one serves until the next one is there.
   const newest = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:3" })], 3)]);
   assertEquals(steps(newest, RUNNING, next), ["remove next", "pull missing", `replace ${RUNNING.id} new`]);
   assertEquals(steps(newest, { ...next, phase: "running" }), [
@@ -104,7 +104,7 @@ Deno.test("planContainers(): a replacement that was cut short goes on from where
   ]);
 });
 
-Deno.test("planContainers(): what was taken back is not tried again while its predecessor serves", () => {
+Deno.test("planContainers(): what was rolled back is not tried again while its predecessor serves", () => {
   const image = containerOf("app", { image: "localhost/app:2" });
   const changed = entryOf(1, [image], 2);
   const next = madeFrom(changed, image, { id: "next", name: "web-1.app_next", phase: "exited" });
@@ -114,7 +114,7 @@ Deno.test("planContainers(): what was taken back is not tried again while its pr
   assertEquals(rolledBack(RUNNING), []);
   assertEquals(rolledBack(RUNNING, next), ["remove next"]);
   assertEquals(rolledBack({ ...RUNNING, phase: "exited" }), [`start ${RUNNING.id}`]);
-  // Where nothing else is there, it is made all the same.
+  // Where nothing else is there, it is made anyway.
   assertEquals(rolledBack(), ["pull missing", "create web-1.app", "start new"]);
 });
 
@@ -137,7 +137,7 @@ Deno.test("planContainers(): a snapshot that proves nothing removes no deploymen
   const gone = madeFrom(entryOf(2, [APP]), APP);
   assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, gone), []);
   assertEquals(steps(heldOf([], { whole: false }), RUNNING, gone), []);
-  // What a deployment says of itself is known all the same.
+  // What a deployment says of itself is known anyway.
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
   assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), [`stop ${side.id}`, `remove ${side.id}`]);
@@ -149,7 +149,7 @@ Deno.test("planContainers(): foreign containers are in no step", () => {
     { ...RUNNING, id: "f1", labels: {} },
     // Another device's, on the same Podman.
     { ...RUNNING, id: "f2", labels: { ...labels, "fleet.nationtech.io/device-id": "device-2" } },
-    // Started by hand from an image that somebody made of the container: the labels came with it, the name did not.
+    // Started by hand from an image that someone made of the container: the labels came with it, the name did not.
     { ...RUNNING, id: "f3", name: "debug" },
     { ...RUNNING, id: "f4", name: "web-1.app_old" },
     { ...RUNNING, id: "f5", labels: { ...labels, "fleet.nationtech.io/deployment-id": "x" } },

@@ -47,8 +47,6 @@ export interface SlotHistoryOptions {
   readonly retryMinMs?: number;
   /** Default {@link WORKLOAD_RETRY_MAX_MS}. */
   readonly retryMaxMs?: number;
-  /** How long a container must run to count as stable. Default {@link RESTART_STABLE_MS}. */
-  readonly stableMs?: number;
 }
 
 /** Identifies what a slot should hold. A new target resets its history. */
@@ -80,12 +78,10 @@ function newHistory(target: string): History {
 
 export class SlotHistory {
   readonly #options: SlotHistoryOptions;
-  readonly #stableMs: number;
   readonly #slots = new Map<string, History>();
 
   constructor(options: SlotHistoryOptions) {
     this.#options = options;
-    this.#stableMs = options.stableMs ?? RESTART_STABLE_MS;
   }
 
   /** Restores the rollbacks that the previous agent process saved. */
@@ -127,7 +123,7 @@ export class SlotHistory {
       this.#restarted(history, nowMs);
       history.seen = null;
     }
-    if (slot.steps.length === 0 && nowMs - history.unstableMs >= this.#stableMs) {
+    if (slot.steps.length === 0 && nowMs - history.unstableMs >= RESTART_STABLE_MS) {
       history.restarts = 0;
       history.tries = 0;
     }

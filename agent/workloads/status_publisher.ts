@@ -95,7 +95,7 @@ export class StatusPublisher {
         // A missing bucket does not matter to a device without deployments.
         const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
         if (bus.connected && isMissed) blockers.set("deployment-status", errorText(error));
-        log.state("deployment-status", "deployment statuses cannot be published", { error: errorText(error) }, "warn");
+        log.state("deployment-status", "cannot publish deployment statuses", { error: errorText(error) }, "warn");
         await backoff.pause(signal);
       }
     }
@@ -154,7 +154,7 @@ export class StatusPublisher {
       }
       if (await document.write({ ...next, updatedAt: at })) return;
     }
-    throw new FleetError("Cannot publish a deployment status: somebody else writes it", {
+    throw new FleetError("Cannot publish a deployment status: another writer keeps changing it", {
       code: "E_BUS_CONFLICT",
       retry: "transient",
       failureClass: "environment",

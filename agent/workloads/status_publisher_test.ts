@@ -79,10 +79,10 @@ class World {
 }
 
 function boardTest(name: string, test: (world: World, statuses: StatusPublisher) => Promise<void>): void {
-  Deno.test(`status statuses: ${name}`, () => World.use(test));
+  Deno.test(`StatusPublisher: ${name}`, () => World.use(test));
 }
 
-boardTest("writes what changes, once, and keeps since when it is so", async (world, statuses) => {
+boardTest("writes each change once, and keeps the time since which the phase has held", async (world, statuses) => {
   statuses.show([READY], true);
   await world.clock.advance(1_000);
   const first = await world.status();
@@ -105,7 +105,7 @@ boardTest("writes what changes, once, and keeps since when it is so", async (wor
   assert(still !== null && still.updatedAt > failed.updatedAt);
 });
 
-boardTest("a later life goes on with what stands there, and writes nothing anew", async (world, statuses) => {
+boardTest("a restarted agent adopts the published statuses without rewriting them", async (world, statuses) => {
   statuses.show([READY], true);
   await world.clock.advance(1_000);
   const [before, revision] = [await world.status(), await world.revision()];
@@ -115,7 +115,7 @@ boardTest("a later life goes on with what stands there, and writes nothing anew"
 });
 
 boardTest(
-  "deletes the status of what is gone, also of an earlier life, when the desired state is whole",
+  "deletes the status of what is gone, also of an earlier process, when the desired state is whole",
   async (world, statuses) => {
     await world.put(uuidOf(2), { ...READY, schema: 1 });
     statuses.show([READY], false);
@@ -135,7 +135,7 @@ boardTest(
   },
 );
 
-boardTest("writes over what is not its own, and again what was lost", async (world, statuses) => {
+boardTest("overwrites a foreign status and restores a lost one", async (world, statuses) => {
   await world.put(A, { something: "else" });
   statuses.show([READY], true);
   await world.clock.advance(1_000);
@@ -145,7 +145,7 @@ boardTest("writes over what is not its own, and again what was lost", async (wor
   assertEquals((await world.status())?.phase, "ready");
 });
 
-boardTest("a bucket that is not there is said, waited for, and in nobody's way", async (world, statuses) => {
+boardTest("a missing bucket is reported and awaited, and blocks nothing", async (world, statuses) => {
   world.hasBucket = false;
   statuses.show([READY], true);
   await world.clock.advance(60_000);

@@ -1,5 +1,5 @@
 /**
- * Every call of the engine fails once, and the agent is killed at every call: it ends with what is desired all the same,
+ * Every call of the engine fails once, and the agent is killed at every call: it ends with what is desired anyway,
  * and what was right is never touched.
  *
  * @module
@@ -15,7 +15,7 @@ const BEFORE = [entryOf(1, [containerOf("app"), containerOf("gone")]), entryOf(2
 const CHANGED = containerOf("app", { env: { VERSION: "2" }, image: "registry.example/app:2" });
 const AFTER = [entryOf(1, [CHANGED], 2), entryOf(4, [containerOf("fresh")]), KEPT];
 
-/** A device that has `BEFORE` and is told `AFTER`: a replacement, two removals, a new one, a pull, and one to keep. */
+/** A device that goes from `BEFORE` to `AFTER`: a replacement, two removals, a new one, a pull, and one to keep. */
 async function prepared(world: WorkloadWorld): Promise<void> {
   world.engine.registry.set("registry.example/app:2", "image");
   world.engine.add({ name: "foreign" });
@@ -32,7 +32,7 @@ async function converged(world: WorkloadWorld, what: string): Promise<void> {
   assertEquals(world.engine.all.length, 4, what);
 }
 
-/** Only a change has a moment after it: whoever waits for another call waits for the end. */
+/** The `after` hook fires only for changes, so a wait for any other call ends here. */
 function isDone({ life: { views } }: WorkloadWorld): boolean {
   return views.length === 3 && views.every(({ phase }) => phase === "ready");
 }

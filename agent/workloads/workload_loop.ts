@@ -208,7 +208,7 @@ export class WorkloadLoop {
       const containers = await engine.list({ [LABELS.device]: deviceId, [LABELS.deploymentId]: null }, signal);
       this.#failedLists = 0;
       blockers.set("podman", null);
-      log.state("podman", "Podman is reached", {}, "debug");
+      log.state("podman", "Podman is reachable", {}, "debug");
       return containers;
     } catch (error) {
       if (signal.aborted) return null;
@@ -223,7 +223,7 @@ export class WorkloadLoop {
     const { blockers, clock, log } = this.#options;
     this.#recheckMs = clock.monotonicMs() + WORKLOAD_RETRY_MIN_MS * 2 ** this.#failedLists++;
     blockers.set("podman", bounded(errorText(error)));
-    log.state("podman", "Podman is not reached", { error: errorText(error) }, "warn");
+    log.state("podman", "Podman is unreachable", { error: errorText(error) }, "warn");
   }
 
   #remember(slot: SlotPlan, applied: Applied): void {
@@ -241,9 +241,7 @@ export class WorkloadLoop {
     else this.#history.rolledBack(slot, applied.failure, clock.monotonicMs());
     log.state(
       `slot ${slot.key}`,
-      applied.kind === "failed"
-        ? "container cannot be changed"
-        : "container was changed back: the new one does not run",
+      applied.kind === "failed" ? "cannot change the container" : "new container failed, rolled back",
       { deployment, container, ...applied.failure },
       "warn",
     );

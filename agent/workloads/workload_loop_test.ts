@@ -19,7 +19,7 @@ worldTest("what is desired runs, and its deployment says so", async (world) => {
   assertEquals(life.view("web-1")?.containers, [{ name: "app", state: "running" }, { name: "side", state: "running" }]);
 });
 
-worldTest("what is right is not touched, by this life or the next", async (world) => {
+worldTest("a correct container is not touched, even after an agent restart", async (world) => {
   world.desire([entryOf(1, [APP])]);
   world.begin();
   await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
@@ -58,7 +58,7 @@ worldTest("fifty containers are made in one pass", async (world) => {
   const looks = world.engine.calls.filter((call, index) =>
     call === "list" && index > first && world.changes().length > 0
   );
-  // One look before, one after: no look between two changes.
+  // One listing before and one after, none between the changes.
   const between = world.engine.calls.slice(
     first + 1,
     world.engine.calls.findLastIndex((call) => call.startsWith("start ")),
@@ -86,7 +86,7 @@ worldTest("a broken workload harms no other, is tried again with pauses, and rec
   assertEquals(world.changes().filter((call) => call.includes("web-2")), ["create web-2.app", "start web-2.app"]);
 });
 
-worldTest("another wish is tried at once, whatever the last one waits for", async (world) => {
+worldTest("a new target is tried immediately, whatever the backoff of the last one", async (world) => {
   world.engine.broken.set("web-1.app", "no such program");
   world.desire([entryOf(1, [APP])]);
   const life = world.begin();
@@ -114,7 +114,7 @@ worldTest("a successor that cannot be made leaves the old container running", as
 
 worldTest("a deployment is ready when its health checks succeed, and only while they do", async (world) => {
   const checked = containerOf("app", { healthCheck: { command: ["/check"] } });
-  // What an image checks of itself is no wish of the deployment.
+  // A health check built into the image is not part of the deployment.
   world.desire([entryOf(1, [checked]), entryOf(2, [APP])]);
   const life = world.begin();
   await world.until("the start", () => world.running().length === 2);
@@ -147,7 +147,7 @@ worldTest("a secret that is not on the device is named, and waited for", async (
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
 });
 
-worldTest("a path that leads to the device's login goes into no container", async (world) => {
+worldTest("a bind that exposes the device's login is refused", async (world) => {
   world.exposedBinds = (source) => Promise.resolve(source === "/data/link" ? "/etc/harmony-fleet" : undefined);
   const volume = (source: string) => ({ type: "bind", source, target: "/t" }) as const;
   world.desire([
@@ -252,14 +252,14 @@ worldTest("an agent that starts with a snapshot that proves nothing removes noth
   await world.until("gone", () => world.engine.all.length === 0);
 });
 
-worldTest("Podman that is away keeps nobody: it is said, and work goes on when it is back", async (world) => {
+worldTest("a Podman outage is reported, and work resumes afterwards", async (world) => {
   world.desire([entryOf(1, [APP])]);
   const life = world.begin();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
   world.engine.away = true;
   world.desire([entryOf(1, [APP]), entryOf(2, [APP])]);
   await world.until("blocked", () => life.blockers.text() !== undefined);
-  assertStringIncludes(life.blockers.text() ?? "", "podman: Cannot list: nobody listens at the socket");
+  assertStringIncludes(life.blockers.text() ?? "", "podman: Cannot list: nothing is listening on the socket");
   assertEquals(life.view("web-1")?.phase, "ready");
   world.engine.away = false;
   await world.until("ready", () => life.view("web-2")?.phase === "ready");
@@ -302,7 +302,7 @@ worldTest("a job that ends well is completed; one that does not, fails or is sta
   );
   assertEquals(life.view("web-1")?.phase, "ready");
   await world.until("failed", () => life.view("web-2")?.phase === "failed");
-  assertEquals(life.view("web-2")?.error, "bad: ended with code 3, and is not started again");
+  assertEquals(life.view("web-2")?.error, "bad: exited with code 3 and will not be restarted");
   assertEquals(world.changes().filter((call) => call.startsWith("start")).length, 3);
 });
 
@@ -318,13 +318,13 @@ worldTest(
       await world.clock.advance(WORKLOAD_RESYNC_MS);
     }
     assertEquals(life.view("web-1")?.reason, "ContainerRestarts");
-    assertStringIncludes(life.view("web-1")?.error ?? "", "app: was started again 3 times");
+    assertStringIncludes(life.view("web-1")?.error ?? "", "app: restarted 3 times");
     await world.until("well again", () => life.view("web-1")?.phase === "ready");
     assertEquals(world.changes(), ["create web-1.app", "start web-1.app"]);
   },
 );
 
-worldTest("a container that ends at each start of the agent's is started with growing pauses", async (world) => {
+worldTest("a container that exits whenever the agent starts it is retried with backoff", async (world) => {
   world.engine.after = (_, what) => {
     if (what === "start web-1.app") world.engine.exit(world.engine.named("web-1.app")?.id ?? "", 1);
   };

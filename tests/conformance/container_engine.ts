@@ -126,7 +126,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "tells how a container came to its end",
+    name: "reports how a container exited",
     async run(world) {
       const { engine } = world;
       const id = await engine.create(spec(world, "job"));
@@ -139,7 +139,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "tells what a container's health check says",
+    name: "reports a container's health",
     async run(world) {
       const { engine } = world;
       for (const [name, code, health] of [["well", 0, "healthy"], ["ill", 1, "unhealthy"]] as const) {

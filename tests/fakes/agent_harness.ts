@@ -62,7 +62,7 @@ export class FakeDevice {
     return this;
   }
 
-  /** Writes the intent, whatever stands there. */
+  /** Writes the intent unconditionally. */
   async intend(document: AgentUpgradeAttempt | Uint8Array | unknown): Promise<void> {
     const bucket = await this.operator.bucket(BUCKETS.upgradeIntent);
     await bucket.put(deviceKey(DEVICE_ID), document instanceof Uint8Array ? document : bytesOf(document));
@@ -73,13 +73,13 @@ export class FakeDevice {
     await (await this.operator.bucket(BUCKETS.upgradeIntent)).delete(deviceKey(DEVICE_ID));
   }
 
-  /** The status that stands in NATS, or null. */
+  /** The status in NATS, or null. */
   async status(): Promise<AgentUpgradeStatus | null> {
     const entry = await (await this.operator.bucket(BUCKETS.upgradeStatus)).get(deviceKey(DEVICE_ID));
     return entry === null ? null : decodeBytes(agentUpgradeStatus, entry.value, STATUS_MAX_BYTES);
   }
 
-  /** Writes a status as an earlier life of the agent did. */
+  /** Writes a status as an earlier agent process did. */
   async publish(status: AgentUpgradeStatus): Promise<void> {
     await (await this.operator.bucket(BUCKETS.upgradeStatus)).put(deviceKey(DEVICE_ID), bytesOf(status));
   }
@@ -97,7 +97,7 @@ export class FakeDevice {
     return seen;
   }
 
-  /** Moves time until a condition holds. @throws {Error} when it does not within a minute of fake time */
+  /** Advances time until a condition holds. @throws {Error} when it does not within a minute of fake time */
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     for (let waitedMs = 0; waitedMs <= 60_000; waitedMs += 100) {
       if (await condition()) return;
@@ -117,7 +117,7 @@ function unreachable(): FleetError {
 
 type Hearing = "all" | "beginning" | "nothing";
 
-/** A bucket whose watch tells only a part. */
+/** A bucket whose watch delivers only some events. */
 function heard(bucket: KvBucket, hears: Hearing): KvBucket {
   if (hears === "all") return bucket;
   return {
@@ -190,7 +190,7 @@ export class UpgradeLife {
     return new UpgradeLife(device, bus, { upgradeIntent, upgradeStatus }, lastDrain);
   }
 
-  /** Ends it, as a kill does: nothing is said. */
+  /** Stops it as a kill would, without a drain. */
   async kill(): Promise<void> {
     this.#ending.abort(new Error("killed"));
     await this.#running;

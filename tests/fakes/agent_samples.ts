@@ -29,7 +29,7 @@ export function uuidOf(digit: number): string {
 /**
  * An attempt.
  *
- * @param digit What tells its UUID from those of others
+ * @param digit Distinguishes its UUID
  * @param overrides Members that differ
  */
 export function attemptOf(digit: number, overrides: Partial<AgentUpgradeAttempt> = {}): AgentUpgradeAttempt {

@@ -7,7 +7,7 @@ import type { ContainerSpec, EngineContainer } from "../../agent/podman/port.ts"
 import { isFleetError } from "../../contracts/errors.ts";
 import type { FakeEngine } from "./fake_engine.ts";
 
-/** Podman's word for a container, as a list has it. */
+/** A container in the format of Podman's list. */
 function listed(container: EngineContainer): Record<string, unknown> {
   const { exitCode, exitedAtS, health, id, imageId, labels, name, startedAtS, state } = container;
   return {
@@ -48,7 +48,7 @@ async function pull(engine: FakeEngine, image: string): Promise<Response> {
   return new Response(`${JSON.stringify(said)}\n`);
 }
 
-/** What a client has made of a container, as far as the engine in memory looks at it. */
+/** The parts of a create request that the fake engine uses. */
 function specOf({ healthconfig, secret_env: variables = {}, secrets = [], volumes = [], ...spec }: SentSpec) {
   const files = secrets.map(({ Source }) => ({ name: Source, env: "" }));
   return {
@@ -102,7 +102,7 @@ export function serveEngine(engine: FakeEngine, path: string): Deno.HttpServer {
     try {
       return await answer(engine, request);
     } catch (error) {
-      // Podman's words say which refusal it is.
+      // Podman's messages say which refusal it is.
       if (isFleetError(error)) return Response.json({ message: error.message }, { status: 500 });
       throw error;
     }

@@ -12,10 +12,10 @@ interface Made {
   container: EngineContainer;
 }
 
-/** What a registry answers to a pull: the image, an error, or nothing until it is told. */
+/** A registry's response to a pull: the image, an error, or nothing until released. */
 export type RegistryAnswer = "image" | { readonly error: string } | Promise<void>;
 
-/** Here, each reference names an image of its own. */
+/** Each reference names a separate image here. */
 function imageIdOf(image: string): string {
   return `id of ${engineReference(image)}`;
 }
@@ -27,7 +27,7 @@ export class FakeEngine implements ContainerEngine {
   readonly secrets = new Set<string>();
   /** Volumes by name; an anonymous one with the container that it goes with. An image of a registry asks for one. */
   readonly volumes = new Map<string, string | null>();
-  /** Containers that cannot be started, by name, with Podman's words. */
+  /** Containers that cannot be started, by name, with Podman's messages. */
   readonly broken = new Map<string, string>();
   /** Each call, as `create web.app`, before it has happened. */
   readonly calls: string[] = [];
@@ -196,7 +196,7 @@ export class FakeEngine implements ContainerEngine {
     this.#put(id, change);
   }
 
-  /** Adds a container that somebody else has made. */
+  /** Adds a container that someone else has made. */
   add(container: Partial<EngineContainer> & { readonly name: string }): string {
     const id = (++this.#ids).toString(16).padStart(64, "f");
     const spec = {
@@ -248,7 +248,7 @@ export class FakeEngine implements ContainerEngine {
     this.calls.push(what);
     // A real answer comes after the turn that asked.
     await Promise.resolve();
-    if (this.away) throw engineError("E_ENGINE_UNREACHABLE", `Cannot ${what}: nobody listens at the socket`);
+    if (this.away) throw engineError("E_ENGINE_UNREACHABLE", `Cannot ${what}: nothing is listening on the socket`);
     await this.before(call, what);
     return call;
   }

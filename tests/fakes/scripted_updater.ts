@@ -31,7 +31,7 @@ interface Waiting {
 
 /** An updater whose transactions a test moves by hand. */
 export class ScriptedUpdater {
-  /** UUIDs of the attempts that began, in order: one that stands there twice ran twice. */
+  /** UUIDs of the attempts that started, in order; a duplicate means that one ran twice. */
   readonly began: string[] = [];
   /** How many upgrade requests came. */
   requests = 0;
@@ -80,7 +80,7 @@ export class ScriptedUpdater {
     return encodeUpdaterResponse(await answer);
   }
 
-  /** Puts a transaction in place, as one that an earlier life of the agent began. */
+  /** Puts a transaction in place, as one that an earlier agent process began. */
   place(attempt: AgentUpgradeAttempt, phase: DurablePhase): void {
     this.#begin(attempt, canonicalDigest(attempt));
     this.move(phase);

@@ -1,5 +1,5 @@
 /**
- * The part of a device that runs deployments, as the broker sees it: it takes what it is told by the agent's own rule,
+ * A device's deployments as the broker sees them: it reads the desired state by the agent's own rule,
  * and reports, by a script instead of by Podman.
  *
  * @module
@@ -44,7 +44,7 @@ export class ScriptedWorkloads {
     const bucket = await this.#bus.bucket(BUCKETS.desiredState);
     for await (const event of bucket.watch(desiredStateFilter(this.id), signal)) {
       if (event.kind === "restarted") continue;
-      // While the broker is away nothing is taken; the watch tells when it is back.
+      // While the broker is down nothing is taken; the watch reports when it is back.
       await this.take().catch(() => {});
     }
   }
@@ -68,7 +68,7 @@ export class ScriptedWorkloads {
     }
   }
 
-  /** Says where a deployment stands. */
+  /** Publishes a deployment's status. */
   async publish(uid: string, phase: DeploymentPhase, changes: Partial<DeploymentStatus> = {}): Promise<void> {
     const now = new Date().toISOString();
     const status: DeploymentStatus = {

@@ -73,14 +73,14 @@ export class FakeSystemDevice {
     await (await this.operator.bucket(BUCKETS.systemUpgradeIntent)).delete(systemUpgradeKey(DEVICE_ID, runUid(index)));
   }
 
-  /** The status of a run that stands in NATS, or null. */
+  /** The status of a run in NATS, or null. */
   async status(index: number): Promise<SystemUpgradeStatus | null> {
     const bucket = await this.operator.bucket(BUCKETS.systemUpgradeStatus);
     const entry = await bucket.get(systemUpgradeKey(DEVICE_ID, runUid(index)));
     return entry === null ? null : decodeBytes(systemUpgradeStatus, entry.value, SYSTEM_STATUS_MAX_BYTES);
   }
 
-  /** Moves time until a run's status has a phase, and a reason where one is given. */
+  /** Advances time until a run's status has a phase, and a reason where one is given. */
   async untilStatus(index: number, phase: string, reason?: string): Promise<SystemUpgradeStatus> {
     for (let waitedMs = 0; waitedMs <= 120_000; waitedMs += 100) {
       const status = await this.status(index);
@@ -91,7 +91,7 @@ export class FakeSystemDevice {
     throw new Error(`run ${index} is ${last?.phase} ${last?.reason ?? ""} after two minutes, not ${phase}`);
   }
 
-  /** Moves time until a condition holds. */
+  /** Advances time until a condition holds. */
   async until(what: string, condition: () => boolean): Promise<void> {
     for (let waitedMs = 0; waitedMs <= 120_000; waitedMs += 100) {
       if (condition()) return;
@@ -101,7 +101,7 @@ export class FakeSystemDevice {
   }
 }
 
-/** One life of the loop. */
+/** The loop of one agent process. */
 export class SystemUpgradeLife {
   readonly bus: MemoryBus;
   readonly loop: IntentLoop;
@@ -111,7 +111,7 @@ export class SystemUpgradeLife {
 
   /**
    * @param device Where
-   * @param bootId Boot that its heartbeats tell
+   * @param bootId The boot ID in its heartbeats
    */
   constructor(device: FakeSystemDevice, bootId = "boot-1") {
     const { client, clock } = device;
@@ -143,7 +143,7 @@ export class SystemUpgradeLife {
     this.#running = this.loop.run(this.#ending.signal);
   }
 
-  /** Ends it, as a kill does: nothing is said. */
+  /** Stops it as a kill would, without a drain. */
   async kill(): Promise<void> {
     this.#ending.abort(new Error("killed"));
     await this.#running;

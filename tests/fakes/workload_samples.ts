@@ -45,7 +45,7 @@ export function heldOf(entries: readonly HeldEntry[], changes: Partial<HeldState
   };
 }
 
-/** Whose the container of an entry is. */
+/** The ownership of an entry's container. */
 export function ownerOf(entry: HeldEntry, container: WorkloadContainer): Ownership {
   const { deploymentId, generation, name: deployment } = entry;
   return {

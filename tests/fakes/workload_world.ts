@@ -1,5 +1,5 @@
 /**
- * A device with an engine in memory, on which lives of the workload loop follow one another, on a fake clock.
+ * A device with a fake engine and clock, on which successive agent processes run the workload loop.
  *
  * @module
  */
@@ -17,7 +17,7 @@ import { FakeClock } from "./fake_clock.ts";
 import { FakeEngine } from "./fake_engine.ts";
 import { heldOf, IMAGE } from "./workload_samples.ts";
 
-/** One life of the loop. */
+/** The loop of one agent process. */
 export class WorkloadLife {
   readonly gate = new MutationGate();
   readonly blockers = new Blockers();
@@ -63,7 +63,7 @@ export class WorkloadLife {
     }
   }
 
-  /** How a deployment stands. */
+  /** A deployment's current status. */
   view(name: string): DeploymentView | undefined {
     return this.views.find((view) => view.name === name);
   }
@@ -80,7 +80,7 @@ export class WorkloadWorld {
   readonly clock = new FakeClock();
   readonly engine = new FakeEngine();
   held: HeldState = NOTHING_HELD;
-  /** What a life leaves the next one. */
+  /** State that survives an agent restart. */
   kept: KeptWorkloads = NOTHING_KEPT;
   /** What a path of the device leads to. */
   exposedBinds: ExposedBinds = () => Promise.resolve(undefined);
@@ -138,12 +138,12 @@ export class WorkloadWorld {
     return this.engine.all.filter(({ phase }) => phase === "running").map(({ name }) => name).sort();
   }
 
-  /** Changes that the engine was told to make. */
+  /** Changes that the engine was asked to make. */
   changes(): string[] {
     return this.engine.calls.filter((call) => /^(?:create|start|stop|remove|rename) /.test(call));
   }
 
-  /** Moves time until a condition holds. @throws {Error} when it does not within half an hour of fake time */
+  /** Advances time until a condition holds. @throws {Error} when it does not within half an hour of fake time */
   async until(what: string, condition: () => boolean, limitMs = 1_800_000): Promise<void> {
     for (let waitedMs = 0; waitedMs <= limitMs; waitedMs += 250) {
       if (condition()) return;

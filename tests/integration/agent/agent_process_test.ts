@@ -53,7 +53,7 @@ Deno.test("agent process: exit 75 after the window when the login is refused", (
     );
   }));
 
-Deno.test("agent process: a second agent by hand ends with one line; the first goes on", () =>
+Deno.test("agent process: a second agent by hand ends with one line; the first continues", () =>
   ProcessFixture.use(async (fixture) => {
     const first = await fixture.startReady();
     const polls = fixture.updater.script.polls;
@@ -108,7 +108,7 @@ Deno.test("agent process: the drain of a switch publishes stopping, and the succ
     assertEquals(await agent.stop(), 0);
     const stopping = await fixture.status();
     assertEquals([stopping?.phase, stopping?.reason], ["stopping", "Updater"]);
-    // The candidate of this test has no version of its own: the rollback's previous agent is started.
+    // This test's candidate has no distinct version, so the rollback's previous agent is started.
     fixture.updater.script.move("rolling-back");
     const successor = await fixture.startReady();
     const status = await fixture.status();
@@ -136,7 +136,11 @@ Deno.test("agent process: NATS killed after READY and back: the agent never ends
     await fixture.untilPhase(uuidOf(1), "failed");
     await fixture.ensureBuckets();
     await waitUntil("heartbeats again", async () => await fixture.beat() !== null, 30_000);
-    assertEquals(agent.output.split("\n").filter((line) => line.includes("NATS is away")).length, 1, agent.output);
+    assertEquals(
+      agent.output.split("\n").filter((line) => line.includes("disconnected from NATS")).length,
+      1,
+      agent.output,
+    );
     assertEquals(await agent.stop(), 0);
   }));
 
@@ -144,11 +148,11 @@ Deno.test("agent process: a login refused after READY is waited out", () =>
   ProcessFixture.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.nats.restart({ config: brokerConfig("another password") });
-    await waitUntil("the refusal", () => agent.output.includes("NATS refuses the login"), 30_000);
+    await waitUntil("the refusal", () => agent.output.includes("NATS refused the login"), 30_000);
     const polls = fixture.updater.script.polls;
     await waitUntil("polls", () => fixture.updater.script.polls > polls + 30, 30_000);
     assertEquals(agent.code, undefined);
-    const refusals = agent.output.split("\n").filter((line) => line.includes("refuses the login"));
+    const refusals = agent.output.split("\n").filter((line) => line.includes("refused the login"));
     assertEquals(refusals.length, 1, agent.output);
     await fixture.nats.restart({ config: brokerConfig() });
     await fixture.ensureBuckets();
@@ -227,7 +231,7 @@ Deno.test("agent process: replayed, replaced and busy intents each run at most o
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: desired state emptied, made anew and written again: nothing is removed without its proof", () =>
+Deno.test("agent process: desired state emptied, recreated and written again: nothing is removed without its proof", () =>
   ProcessFixture.use(async (fixture) => {
     const desire = async (generation: number, ...digits: number[]) => {
       for (const deploymentId of digits.map(uuidOf)) {
@@ -250,12 +254,12 @@ Deno.test("agent process: desired state emptied, made anew and written again: no
     await unblocked(3);
     const bucket = await fixture.operator.bucket(BUCKETS.desiredState);
     for (const token of ["_generation", uuidOf(1), uuidOf(2), uuidOf(3)]) await bucket.delete(`${DEVICE_ID}.${token}`);
-    await blocked("nothing is removed, since the device's generation is missing");
+    await blocked("removing nothing because the device's generation is missing");
     await desire(2, 1, 2, 3);
     await waitUntil("unblocked", async () => (await fixture.beat())?.blocked === undefined, 30_000);
     await fixture.operator.deleteBucket(BUCKETS.desiredState);
     await fixture.ensureBuckets();
-    await blocked("nothing is removed, since the device's generation is missing");
+    await blocked("removing nothing because the device's generation is missing");
     await desire(3, 1, 4);
     await unblocked(2);
     assertEquals(agent.code, undefined);
@@ -279,7 +283,7 @@ Deno.test("agent process: self-test passes beside a live agent, and publishes no
     await agent.stop();
   }));
 
-Deno.test("agent process: self-test tells the surroundings' faults from its own", () =>
+Deno.test("agent process: self-test distinguishes environment failures from its own", () =>
   ProcessFixture.use(async (fixture) => {
     await fixture.updater.stop();
     await fixture.operator.deleteBucket(BUCKETS.desiredState);
@@ -298,7 +302,7 @@ Deno.test("agent process: self-test tells the surroundings' faults from its own"
     assertEquals(checks.filter(({ result }) => result === "skipped").length, checks.length - 2);
   }));
 
-Deno.test("agent process: self-test tells a file that is not there or not readable as the surroundings' fault", () =>
+Deno.test("agent process: self-test reports a missing or unreadable file as an environment failure", () =>
   ProcessFixture.use(async (fixture) => {
     const config = async () => {
       const test = fixture.start("--self-test");
@@ -317,7 +321,7 @@ Deno.test("agent process: self-test tells a file that is not there or not readab
     assertEquals(await config(), "config failed version");
   }));
 
-Deno.test("agent process: self-test with NATS away fails after the window, as environment", () =>
+Deno.test("agent process: self-test with NATS down fails after the window, as environment", () =>
   ProcessFixture.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 500 } });
     await fixture.nats.kill9();

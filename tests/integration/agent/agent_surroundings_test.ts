@@ -7,7 +7,7 @@ import { waitUntil } from "../../nats/wait_until.ts";
 import { createTestAuthority } from "../../tls/test_authority.ts";
 import { brokerConfig, ProcessFixture } from "./agent_process.ts";
 
-Deno.test("agent process: TLS with a CA of its own; a stranger's CA is exit 75", () =>
+Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =>
   ProcessFixture.use(async (fixture) => {
     const [authority, stranger] = await Promise.all([createTestAuthority(), createTestAuthority("a stranger")]);
     const { cert, key } = await authority.issue();

@@ -3,7 +3,7 @@ import { CLEAR_LOGIN } from "../../../lib/bus/clear_login.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
-Deno.test("agent: a login that others can read is in its heartbeats while it is so, and in its log at each connection", () =>
+Deno.test("agent: an unencrypted login is reported in heartbeats while it lasts, and logged on each connection", () =>
   AgentFixture.use(async (fixture) => {
     const life = fixture.start();
     const { bus } = await fixture.ready(life);

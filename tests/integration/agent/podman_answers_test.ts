@@ -1,4 +1,4 @@
-/** Podman's adapter beside answers that no Podman should give, and a service that is not there, or hangs. */
+/** The Podman adapter against malformed responses and a missing or hung service. */
 import { assertEquals, assertMatch, assertRejects } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { ContainerSpec } from "../../../agent/podman/port.ts";
@@ -47,7 +47,7 @@ Deno.test("Podman's adapter: a socket that is not there, and one at which nobody
     const engine = new PodmanEngine(path);
     assertEquals(
       await failure(() => engine.list({})),
-      "E_ENGINE_UNREACHABLE environment Cannot list containers: there is no socket",
+      "E_ENGINE_UNREACHABLE environment Cannot list containers: the socket does not exist",
     );
     Deno.listen({ transport: "unix", path }).close();
     await Deno.writeTextFile(path, "");
@@ -88,7 +88,7 @@ for (const extra of [-1, 0, 1]) {
     await answered(() => new Response(body), async (engine) => {
       const patient = () => engine.list({}, AbortSignal.timeout(30_000));
       if (extra <= 0) assertEquals(await patient(), []);
-      else assertMatch(await failure(patient), /^E_ENGINE_ANSWER internal .* more than \d+ bytes/);
+      else assertMatch(await failure(patient), /^E_ENGINE_ANSWER internal .* larger than \d+ bytes/);
     });
   });
 }
@@ -120,7 +120,7 @@ Deno.test("Podman's adapter: refusals in the words of its versions", async () =>
   });
 });
 
-Deno.test("Podman's adapter: what comes of a pull stands at the end of its stream", async () => {
+Deno.test("Podman's adapter: the result of a pull is at the end of its stream", async () => {
   const streams: readonly [string, RegExp | null][] = [
     ['{"stream":"Trying to pull"}\n{"images":["a"],"id":"a"}\n', null],
     ['{"images":["a"],"id":"a"}', null],
@@ -129,9 +129,9 @@ Deno.test("Podman's adapter: what comes of a pull stands at the end of its strea
       /E_ENGINE_PULL environment Cannot pull r\.io\/a:1: manifest unknown/,
     ],
     ['{"error":"first"}\n{"error":"last"}\n', /last/],
-    ['{"stream":"Trying"}\n', /ended the answer without saying what came of it/],
-    ["not JSON\n", /ended the answer/],
-    ["", /ended the answer/],
+    ['{"stream":"Trying"}\n', /response ended without a result/],
+    ["not JSON\n", /response ended/],
+    ["", /response ended/],
   ];
   for (const [body, expected] of streams) {
     await answered(() => new Response(body), async (engine) => {

@@ -28,7 +28,7 @@ async function failure(life: AgentLife): Promise<{ step: string; exitCode: numbe
   return { step: error.step, exitCode: exitCodeOf(error), message: error.message };
 }
 
-Deno.test("an agent takes its steps in the seed's order, and says READY with its own process last", () =>
+Deno.test("an agent runs its startup steps in order, then sends READY with its PID", () =>
   AgentFixture.use(async (fixture) => {
     const life = fixture.start();
     const session = await fixture.ready(life);
@@ -73,7 +73,7 @@ Deno.test("an agent that is not the activation's target never gets READY; in eve
     const life = fixture.start();
     const { step, exitCode, message } = await failure(life);
     assertEquals([step, exitCode], ["version", 1]);
-    assertEquals(message, "this agent is 1.0.0, the activation is of 2.0.0");
+    assertEquals(message, "this agent is 1.0.0, but the updater is activating 2.0.0");
     assertEquals((await fixture.info())?.blocked, message);
     for (const phase of ["rolling-back", "failed", "committed", "preparing"] as const) {
       fixture.updater.move(phase);
@@ -268,12 +268,12 @@ Deno.test("an agent ends by a defect in one of its loops", () =>
     assertEquals(exitCodeOf(error), 70);
   }));
 
-Deno.test("an agent whose client gives NATS up for good drains and ends, to be started anew", () =>
+Deno.test("an agent whose NATS client closes permanently drains and exits, to be restarted", () =>
   AgentFixture.use(async (fixture) => {
     const life = fixture.start();
     const session = await fixture.ready(life);
     life.bus()?.emit({ kind: "closed" });
-    const error = await assertRejects(() => life.ended, FleetError, "given the connection to NATS up");
+    const error = await assertRejects(() => life.ended, FleetError, "closed the connection permanently");
     assertEquals([exitCodeOf(error), session.gate.isOpen], [75, false]);
     assertEquals(life.notifier.said.at(-1)?.stopping, true);
   }));

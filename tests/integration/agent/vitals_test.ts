@@ -15,7 +15,7 @@ async function withDirectory(use: (directory: string) => Promise<void>): Promise
 Deno.test("binariesBytes() adds up files only, up to its limit", () =>
   withDirectory(async (directory) => {
     await Deno.mkdir(`${directory}/d`);
-    // The directory itself is one of the names that are looked at.
+    // The directory itself counts as one of the listed names.
     for (let index = 1; index < BINARIES_LISTED_MAX - 1; index++) Deno.writeTextFileSync(`${directory}/${index}`, "x");
     assertEquals(await binariesBytes(directory), BINARIES_LISTED_MAX - 2);
     Deno.writeTextFileSync(`${directory}/at-limit`, "x");

@@ -1,4 +1,4 @@
-/** An intent waits on a device, and is withdrawn while the device has no connection: a real server tells of it late. */
+/** A deferred intent is withdrawn while the device is offline, and a real server reports that late. */
 import { assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
@@ -13,7 +13,7 @@ import { openTestBus } from "../../nats/test_bus.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
-/** The news of the connection and that of the intent race each other: one round alone may miss it. */
+/** The reconnect races with the deletion event, so a single round may miss the bug. */
 const ROUNDS = 5;
 /** Updater polls after which the loop has had every chance to send the intent. */
 const POLLS = 10;

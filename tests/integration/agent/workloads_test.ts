@@ -32,7 +32,7 @@ workloadTest("runs what is desired, follows its changes, and cleans up", async (
   const life = fixture.start({ engine });
   const said = () => life.notifier.statuses.join("\n");
   await untilReported(fixture.operator, ["web-1 1 ready"]);
-  assertStringIncludes(said(), "[podman] reaching Podman");
+  assertStringIncludes(said(), "[podman] connecting to Podman");
   await desired.write([entryDocument(1, [containerOf("app", { env: { A: "1" } })], 2), entryDocument(2, [APP])]);
   await untilReported(fixture.operator, ["web-1 2 ready", "web-2 1 ready"]);
   await desired.write([entryDocument(2, [APP])]);
@@ -42,7 +42,7 @@ workloadTest("runs what is desired, follows its changes, and cleans up", async (
   assertEquals(engine.all.map(({ phase }) => phase), ["running"]);
 });
 
-workloadTest("an emptied bucket, a lost generation and a snapshot cut short remove nothing", async (setting) => {
+workloadTest("an emptied bucket, a lost generation and an interrupted snapshot remove nothing", async (setting) => {
   const { desired, engine, fixture } = setting;
   const both = [entryDocument(1, [APP]), entryDocument(2, [APP])];
   await desired.write(both);
@@ -51,8 +51,8 @@ workloadTest("an emptied bucket, a lost generation and a snapshot cut short remo
   const before = engine.all;
   const blocked = async () => (await fixture.beat())?.blocked ?? "";
   await desired.empty();
-  await waitUntil("blocked", async () => (await blocked()).includes("nothing is removed"));
-  // The next life knows nothing but what the empty bucket tells.
+  await waitUntil("blocked", async () => (await blocked()).includes("removing nothing"));
+  // After a restart the agent knows only the empty bucket.
   await life.stop();
   life = fixture.start({ engine });
   await fixture.ready(life);
@@ -84,7 +84,7 @@ workloadTest("says so of an entry that it cannot carry out", async ({ desired, e
     "web-5 1 failed InvalidWorkload",
   ]);
   const errors = reported.map(({ error = "", name }) => `${name}: ${error}`).join("\n");
-  assertMatch(errors, /web-2: the entry has schema 3, this agent knows 2/);
+  assertMatch(errors, /web-2: the entry has schema 3, this agent supports up to 2/);
   assertMatch(errors, /web-3: podmanV0\.containers\[0\]\.image: /);
   assertMatch(errors, /web-5: podmanV0\.containers\[0\]\.volumes\[0\]\.source: \/etc\/harmony-fleet, which no /);
   assertEquals(engine.all.map(({ name }) => name), ["web-4.app"]);
@@ -108,7 +108,7 @@ workloadTest("waits for Podman where it can be seen, and gets READY when it is t
   const life = fixture.start({ engine });
   await waitUntil("device info", async () => {
     const info = await fixture.info();
-    return info?.step === "podman" && info.blocked?.includes("nobody listens at the socket") === true;
+    return info?.step === "podman" && info.blocked?.includes("nothing is listening on the socket") === true;
   });
   assertEquals(life.notifier.ready, false);
   engine.away = false;
@@ -116,12 +116,12 @@ workloadTest("waits for Podman where it can be seen, and gets READY when it is t
   await life.stop();
 });
 
-workloadTest("a Podman that stays away is the surroundings' fault", async ({ engine, fixture }) => {
+workloadTest("a lasting Podman outage is an environment failure", async ({ engine, fixture }) => {
   engine.away = true;
   const life = fixture.start({ engine });
   const error = await assertRejects(() => life.ended, StartupError);
   assertEquals([error.step, error.failureClass, exitCodeOf(error)], ["podman", "environment", 75]);
-  assertMatch(life.notifier.statuses.at(-1) ?? "", /^\[podman\] Cannot version: nobody listens/);
+  assertMatch(life.notifier.statuses.at(-1) ?? "", /^\[podman\] Cannot version: nothing is listening/);
 });
 
 workloadTest("nothing is changed before READY", async ({ desired, engine, fixture }) => {

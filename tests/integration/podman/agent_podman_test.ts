@@ -52,55 +52,58 @@ const app = (changes: Parameters<typeof containerOf>[1] = {}) =>
 const brief = (containers: readonly EngineContainer[]) =>
   containers.map(({ id, name, startedAtS }) => ({ id, name, startedAtS }));
 
-podmanTest("what it is told runs, changes and goes; restarts and kills of the agent touch nothing", async (setting) => {
-  const { desired, fixture, list, podman } = setting;
-  await podman.podman("run", "--detach", "--name=foreign", podman.image, ...LONG);
-  const registered = podman.registry.add("shop/app", podman.layer);
-  await Deno.mkdir(`${podman.directory}/data`);
-  const volumes = [
-    { type: "bind", source: `${podman.directory}/data`, target: "/data", readOnly: false },
-    { type: "named", source: "kept", target: "/kept" },
-  ] as const;
-  const command = ["/bin/sh", "-c", `echo "$GREETING" > /data/said; ${LONG[2]}`];
-  await desired.write([
-    entryDocument(1, [app({ image: registered, command, env: { GREETING: "hello" }, volumes: [...volumes] })]),
-    entryDocument(2, [app(), { ...app(), name: "side", restartPolicy: "no", command: ["/bin/true"] }]),
-  ]);
-  let agent = await fixture.startReady();
-  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
-  assertEquals((await list()).map(({ name, phase }) => `${name} ${phase}`), [
-    "foreign running",
-    "web-1.app running",
-    "web-2.app running",
-    "web-2.side exited",
-  ]);
-  await waitUntil(
-    "what it says",
-    async () => await Deno.readTextFile(`${podman.directory}/data/said`).catch(() => "") === "hello\n",
-  );
-  const before = brief(await list());
-  assertEquals(await agent.stop(), 0);
-  agent = await fixture.startReady();
-  agent.kill("SIGKILL");
-  await agent.end();
-  agent = await fixture.startReady();
-  await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
-  assertEquals(brief(await list()), before);
-  await desired.write([
-    entryDocument(1, [app({ image: registered, env: { GREETING: "bye" }, command, volumes: [...volumes] })], 2),
-  ]);
-  await untilReported(fixture.operator, ["web-1 2 ready"]);
-  const after = brief(await list());
-  assertEquals(after.map(({ name }) => name), ["foreign", "web-1.app"]);
-  assertEquals(after[0], before[0]);
-  assert(after[1]?.id !== before[1]?.id);
-  await desired.write([]);
-  await untilReported(fixture.operator, []);
-  assertEquals((await list()).map(({ name }) => name), ["foreign"]);
-  // A named volume is data: it stays.
-  assertEquals((await podman.podman("volume", "ls", "--quiet")).stdout.trim(), "kept");
-  assertEquals(await agent.stop(), 0);
-});
+podmanTest(
+  "containers are created, changed and removed; restarts and kills of the agent touch nothing",
+  async (setting) => {
+    const { desired, fixture, list, podman } = setting;
+    await podman.podman("run", "--detach", "--name=foreign", podman.image, ...LONG);
+    const registered = podman.registry.add("shop/app", podman.layer);
+    await Deno.mkdir(`${podman.directory}/data`);
+    const volumes = [
+      { type: "bind", source: `${podman.directory}/data`, target: "/data", readOnly: false },
+      { type: "named", source: "kept", target: "/kept" },
+    ] as const;
+    const command = ["/bin/sh", "-c", `echo "$GREETING" > /data/said; ${LONG[2]}`];
+    await desired.write([
+      entryDocument(1, [app({ image: registered, command, env: { GREETING: "hello" }, volumes: [...volumes] })]),
+      entryDocument(2, [app(), { ...app(), name: "side", restartPolicy: "no", command: ["/bin/true"] }]),
+    ]);
+    let agent = await fixture.startReady();
+    await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
+    assertEquals((await list()).map(({ name, phase }) => `${name} ${phase}`), [
+      "foreign running",
+      "web-1.app running",
+      "web-2.app running",
+      "web-2.side exited",
+    ]);
+    await waitUntil(
+      "what it says",
+      async () => await Deno.readTextFile(`${podman.directory}/data/said`).catch(() => "") === "hello\n",
+    );
+    const before = brief(await list());
+    assertEquals(await agent.stop(), 0);
+    agent = await fixture.startReady();
+    agent.kill("SIGKILL");
+    await agent.end();
+    agent = await fixture.startReady();
+    await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
+    assertEquals(brief(await list()), before);
+    await desired.write([
+      entryDocument(1, [app({ image: registered, env: { GREETING: "bye" }, command, volumes: [...volumes] })], 2),
+    ]);
+    await untilReported(fixture.operator, ["web-1 2 ready"]);
+    const after = brief(await list());
+    assertEquals(after.map(({ name }) => name), ["foreign", "web-1.app"]);
+    assertEquals(after[0], before[0]);
+    assert(after[1]?.id !== before[1]?.id);
+    await desired.write([]);
+    await untilReported(fixture.operator, []);
+    assertEquals((await list()).map(({ name }) => name), ["foreign"]);
+    // A named volume is data: it stays.
+    assertEquals((await podman.podman("volume", "ls", "--quiet")).stdout.trim(), "kept");
+    assertEquals(await agent.stop(), 0);
+  },
+);
 
 podmanTest(
   "an image that cannot be had, a program that is not there, and their neighbour that runs",
@@ -149,7 +152,7 @@ podmanTest("a change that does not run leaves what ran before", async ({ desired
   assertEquals(await agent.stop(), 0);
 });
 
-podmanTest("an agent that is told to end at any moment of a change leaves a container that runs", async (setting) => {
+podmanTest("an agent that is asked to stop at any moment of a change leaves a container that runs", async (setting) => {
   const { desired, fixture, list, podman } = setting;
   await desired.write([entryDocument(1, [app()])]);
   let agent = await fixture.startReady();
@@ -167,7 +170,7 @@ podmanTest("an agent that is told to end at any moment of a change leaves a cont
   assertEquals(await agent.stop(), 0);
 });
 
-podmanTest("a drain during a pull ends soon, and the next agent goes on", async ({ desired, fixture, podman }) => {
+podmanTest("a drain during a pull ends soon, and the next agent continues", async ({ desired, fixture, podman }) => {
   const release = Promise.withResolvers<void>();
   podman.registry.hold = release.promise;
   const image = podman.registry.add("big", podman.layer);
@@ -189,7 +192,7 @@ podmanTest(
   "agents that are killed at any moment of a change leave what the next one brings to its end",
   async (setting) => {
     const { desired, fixture, list } = setting;
-    // From the wish to its end takes some 400 ms here: the moments are spread over it.
+    // A replacement takes about 400 ms here; the stops are spread over that time.
     const momentsMs = [0, 40, 90, 150, 220, 300, 400, 520];
     await desired.write([entryDocument(1, [app()]), entryDocument(2, [app()])]);
     let agent = await fixture.startReady();

@@ -48,7 +48,7 @@ Deno.test({
         const auths = { [registry.host]: { auth: btoa(login) }, "other.example": {} };
         return Deno.writeTextFile(registryAuthFile, JSON.stringify({ auths }), { mode });
       };
-      assertStringIncludes((await assertRejects(pull, FleetError)).message, "Cannot read the logins of registries");
+      assertStringIncludes((await assertRejects(pull, FleetError)).message, "Cannot read the registry auth file");
       await write("device-1:wrong", 0o600);
       assertStringIncludes((await assertRejects(pull, FleetError)).message, "unauthorized");
       await write(registry.login, 0o600);

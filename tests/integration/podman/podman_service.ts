@@ -60,7 +60,7 @@ async function busyboxPath(): Promise<string | undefined> {
   return undefined;
 }
 
-/** A real Podman at a socket of its own. */
+/** A real Podman on a private socket. */
 export class PodmanService {
   readonly directory: string;
   readonly registry = new ImageRegistry();
@@ -132,7 +132,7 @@ export class PodmanService {
     await this.kill();
     await this.podman("rm", "--all", "--force", "--time=0").catch(() => {});
     await this.registry.close();
-    // The clean-up of a container that ended runs as a process of its own, and may still write.
+    // The cleanup of an exited container runs as a separate process, and may still be writing.
     await waitUntil(
       "an empty folder",
       () => Deno.remove(this.directory, { recursive: true }).then(() => true, () => false),

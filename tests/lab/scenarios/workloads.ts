@@ -139,7 +139,7 @@ const nothingIsRemoved: Scenario = {
     const desired = new DesiredStateWriter(fleet.bus, DEVICE_ID);
     const before = await running(lab, desired);
     const blocked = () =>
-      waitUntil("blocked", async () => (await lab.heartbeat()).includes("nothing is removed"), 60_000);
+      waitUntil("blocked", async () => (await lab.heartbeat()).includes("removing nothing"), 60_000);
     await desired.empty();
     await blocked();
     await assertUntouched(lab, before, "an emptied bucket");

@@ -25,5 +25,5 @@ Deno.test("a device without root and systemd tells no capability, and answers an
   const entry = await waitUntil("the answer", () => statuses.get(key), 30_000);
   const status = decodeBytes(systemUpgradeStatus, entry.value, SYSTEM_STATUS_MAX_BYTES);
   assertEquals([status.phase, status.reason, status.attemptId], ["failed", "UnsupportedOperation", attempt.attemptId]);
-  assertStringIncludes(status.error ?? "", "cannot upgrade the system");
+  assertStringIncludes(status.error ?? "", "does not support system upgrades");
 });

@@ -1,0 +1,82 @@
+/** Behavior that depends on how the agent's parts are wired together. */
+import { assertEquals } from "@std/assert";
+import { dirname } from "node:path";
+import type { AgentPorts } from "../../../agent/session.ts";
+import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
+import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { errnoError } from "../../../lib/durable/file_system.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { attemptOf, bytesOf, DEVICE_ID, uuidOf } from "../../fakes/agent_samples.ts";
+import { runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { AgentFixture } from "./agent_fixture.ts";
+
+async function whileReady(fixture: AgentFixture, ports: Partial<AgentPorts>, test: () => Promise<unknown>) {
+  const life = fixture.start(ports);
+  try {
+    await fixture.ready(life);
+    await test();
+  } finally {
+    await life.stop();
+  }
+}
+
+async function intendSystemUpgrade({ operator }: AgentFixture): Promise<void> {
+  const attempt = sampleSystemAttempt({
+    attemptId: runUid(2),
+    deviceId: DEVICE_ID,
+    createdAt: new Date().toISOString(),
+    expiresAt: new Date(Date.now() + 3_600_000).toISOString(),
+  });
+  const intents = await operator.bucket(BUCKETS.systemUpgradeIntent);
+  await intents.put(systemUpgradeKey(DEVICE_ID, runUid(2)), bytesOf(attempt));
+}
+
+Deno.test("a deferred agent upgrade takes precedence over a system upgrade in heartbeats", () =>
+  AgentFixture.use((fixture) =>
+    whileReady(fixture, {}, async () => {
+      const deferred = (id: string) => waitUntil(id, async () => (await fixture.beat())?.deferred?.attemptId === id);
+      const intents = await fixture.operator.bucket(BUCKETS.upgradeIntent);
+      fixture.updaterAway = true;
+      await waitUntil("the outage", async () => (await fixture.beat())?.blocked !== undefined);
+      await intendSystemUpgrade(fixture);
+      await deferred(runUid(2));
+      await intents.put(DEVICE_ID, bytesOf(attemptOf(1)));
+      await deferred(uuidOf(1));
+      await intents.delete(DEVICE_ID);
+      await deferred(runUid(2));
+    })
+  ));
+
+Deno.test("a system upgrade whose status cannot be written does not hold up an agent upgrade", () =>
+  AgentFixture.use(async (fixture) => {
+    fixture.broker.deleteBucket(BUCKETS.systemUpgradeStatus);
+    fixture.updater.script = ["activating", "committed"];
+    await intendSystemUpgrade(fixture);
+    await whileReady(fixture, {}, async () => {
+      await (await fixture.operator.bucket(BUCKETS.upgradeIntent)).put(DEVICE_ID, bytesOf(attemptOf(1)));
+      await waitUntil("complete", async () => (await fixture.status())?.phase === "complete");
+    });
+  }));
+
+Deno.test("device info has the SHA-256 of the binary that the agent link points to", () =>
+  AgentFixture.use(async (fixture) => {
+    const { paths } = fixture.config;
+    await Deno.writeTextFile(binaryPath(paths, "1.0.0"), "abc");
+    await Deno.mkdir(dirname(paths.agentLink), { recursive: true });
+    await Deno.symlink(binaryPath(paths, "1.0.0"), paths.agentLink);
+    await whileReady(fixture, {}, async () => {
+      const sha256 = await waitUntil("the digest", async () => (await fixture.info())?.binarySha256);
+      assertEquals(sha256, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+    });
+  }));
+
+Deno.test("heartbeats report a read-only disk", () =>
+  AgentFixture.use(async (fixture) => {
+    const openExisting = () => Promise.reject(errnoError("EROFS", "open the lock"));
+    const fileSystem = new Proxy(osFileSystem, {
+      get: (real, name) => name === "openExisting" ? openExisting : Reflect.get(real, name).bind(real),
+    });
+    const isReported = async () => (await fixture.beat())?.blocked?.includes("is on a read-only disk");
+    await whileReady(fixture, { fileSystem }, () => waitUntil("the report", isReported));
+  }));
