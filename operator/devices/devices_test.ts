@@ -2,17 +2,19 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
 import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
+import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
 import { ScriptedDevice } from "../../tests/fakes/scripted_device.ts";
 import { scriptedGroups } from "../../tests/fakes/scripted_groups.ts";
 import { Releases } from "../releases/releases.ts";
-import { Interner } from "../runtime/documents.ts";
+import { documentBytes, Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
 import { Devices, type DevicesContext } from "./devices.ts";
 import { type DeviceBucket, FleetCache, holdDocument } from "./fleet_cache.ts";
@@ -29,13 +31,13 @@ class World {
   readonly reconciler: Devices;
   readonly bus: MemoryBus;
   readonly options: DevicesContext;
-  readonly #operator: FakeOperatorContext;
+  readonly operator: FakeOperatorContext;
   readonly #interner = new Interner();
 
   private constructor(bus: MemoryBus, resources: KvBucket) {
     this.bus = bus;
     this.store = new EmbeddedStore(resources);
-    const { context } = this.#operator = new FakeOperatorContext({
+    const { context } = this.operator = new FakeOperatorContext({
       fleet: this.cache,
       store: new EmbeddedStore(this.#listed(resources)),
       bucket: async (name) => this.#listed(await bus.bucket(name)),
@@ -85,7 +87,7 @@ class World {
       ? await this.store.create("AgentRelease", input)
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
-    this.#operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
+    this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
   }
 
   /** Brings the cache up to date, as the watches do. */
@@ -309,4 +311,32 @@ Deno.test("observe mode prints the attempt that follows a failure, although the 
   const { bus, store } = observing(world, (line) => writes.push(JSON.parse(line).write));
   await new Devices({ ...world.options, store, bucket: (name) => bus.bucket(name) }).reconcile("d1");
   assertEquals([writes, await world.intentVersion("d1")], [["writeDeviceStatus", "writeAttempt"], "1.1.0"]);
+});
+
+Deno.test("alternating heartbeats set a condition and block attempts until the device is confirmed", async () => {
+  const world = await World.open();
+  await world.release(RELEASE);
+  await world.device("d1");
+  await world.see("d1");
+  let revision = 0;
+  for (let sequence = 1; sequence <= SHARED_ID_ALTERNATIONS + 1; sequence++) {
+    for (const offset of [0, 500]) {
+      const value = documentBytes(sampleHeartbeat("d1", { sequence: sequence + offset }));
+      const entry = { key: "d1", value, revision: ++revision, receivedAtMs: world.clock.nowMs(), deleted: false };
+      world.operator.bucketEvent(BUCKETS.deviceHeartbeat, { kind: "entry", entry });
+    }
+  }
+  await world.reconciler.reconcile("d1");
+  const device = await world.store.get("Device", "d1");
+  assert(device !== null);
+  assertEquals(device.status?.conditions?.map(({ reason }) => reason), ["SharedId"]);
+  assertEquals(await world.intentVersion("d1"), null);
+
+  await world.clock.advance(1_000);
+  const confirmedAt = new Date(world.clock.nowMs()).toISOString();
+  await world.store.changeSpec("Device", "d1", { confirmedAt }, device.metadata.resourceVersion);
+  await world.see("d1");
+  await world.reconciler.reconcile("d1");
+  assertEquals((await world.store.get("Device", "d1"))?.status?.conditions, undefined);
+  assertEquals(await world.intentVersion("d1"), "1.1.0");
 });
