@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { deployment } from "../../tests/fakes/operator_samples.ts";
-import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../operator/deployments/deployments.ts";
+import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../tests/fakes/status_samples.ts";
 import { deploymentAdvice } from "./deployment_advice.ts";
 import { deploymentState } from "./deployment_state.ts";
 

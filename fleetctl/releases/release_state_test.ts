@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { ago, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
 import { release } from "../../tests/fakes/operator_samples.ts";
-import { nextReleaseStatus } from "../../operator/releases/releases.ts";
+import { nextReleaseStatus } from "../../tests/fakes/status_samples.ts";
 import { releaseAdvice } from "./release_advice.ts";
 import { pendingCount, problemText, releaseState } from "./release_state.ts";
 

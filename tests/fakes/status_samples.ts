@@ -1,0 +1,7 @@
+/**
+ * Builds sample statuses with the operator's own code, so that tests of their readers use what is really written.
+ *
+ * @module
+ */
+export { type DeploymentStatusFacts, nextDeploymentStatus } from "../../operator/deployments/deployments.ts";
+export { nextReleaseStatus } from "../../operator/releases/releases.ts";
