@@ -118,8 +118,8 @@ const OPTIONS: Readonly<Record<string, number>> = {
   "--wait": 232,
 };
 
-/** Where the updater speaks to systemd. */
-const CALLERS = /^updater\/(?:systemd\/|system_upgrade\/(?:linux_host|apt\/(?:unit_command|change_unit))\.ts$)/;
+/** Matches a source file that runs one of systemd's tools. */
+const CALLS_SYSTEMD = /\b(?:systemctl|tool)\(|"(?:systemctl|systemd-run|journalctl|busctl)"/;
 
 async function read(path: string): Promise<string> {
   return await Deno.readTextFile(join(ROOT, path));
@@ -138,8 +138,11 @@ async function settingsInFiles(): Promise<string[]> {
 /** The updater's sources, without comments. */
 async function callers(): Promise<string> {
   const paths = (await sourcePaths(join(ROOT, "updater"))).map((path) => `updater/${path}`);
-  const texts = await Promise.all(paths.filter((path) => CALLERS.test(path) && !path.endsWith("_test.ts")).map(read));
-  assert(texts.length > 10);
+  const sources = await Promise.all(paths.filter((path) => !path.endsWith("_test.ts")).map(read));
+  const texts = sources.filter((text) => CALLS_SYSTEMD.test(text));
+  for (const option of ["--dump-configuration-items", "--no-block", "--pipe", "reboot"]) {
+    assert(texts.some((text) => text.includes(`"${option}"`)), `the scan missed the file that uses ${option}`);
+  }
   return texts.join("\n").replaceAll(/\/\*[^]*?\*\/|\/\/.*$/gm, "");
 }
 
@@ -159,7 +162,7 @@ async function unknownTo(known: Readonly<Record<string, number>>, names: readonl
   return [...new Set(names)].filter((name) => !((known[name] ?? Infinity) <= Number(oldest))).sort();
 }
 
-Deno.test("the oldest supported systemd knows what it is told and asked at run time", async () => {
+Deno.test("the oldest supported systemd knows everything that we use at run time", async () => {
   const [updater, installer] = [await callers(), await calls()];
   const settings = [...found(updater, /["`](?:--property=)?([A-Z]\w+)=/g), ...found(installer, /--property=(\w+)=/g)];
   assert(settings.length > 10);
