@@ -1,25 +1,17 @@
-import { type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
-import type { KvBucket } from "../../lib/bus/port.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
-import type { FleetCache } from "../devices/fleet_cache.ts";
-import type { GroupSource } from "../devices/group_source.ts";
 import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { OperatorContext } from "../runtime/context.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
 
 /** Shared by everything in this folder. */
-export interface TaskContext extends InformerOptions {
-  readonly fleet: FleetCache;
+export interface TaskContext
+  extends InformerOptions, Pick<OperatorContext, "store" | "bucket" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
   readonly intents: IntentCache;
-  readonly store: ResourceStore;
-  readonly bucket: (name: BucketName) => Promise<KvBucket>;
-  readonly groups: GroupSource;
   /** The broker's clock. */
   readonly time: Pick<WatchedTime, "nowMs">;
-  /** The shortest interval between two writes of a run's status, or of its history record. */
-  readonly statusWriteIntervalMs: number;
   /** How long to wait for a missing run, plan or capability, which may merely be late. */
   readonly settleMs: number;
   readonly enqueue: (runId: string) => void;

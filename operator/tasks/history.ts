@@ -5,7 +5,6 @@
  * @module
  */
 import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
@@ -13,6 +12,7 @@ import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_
 import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord } from "../../fleet/tasks/history.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
+import { documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { WriteThrottle } from "../runtime/status_write.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
@@ -96,7 +96,7 @@ export class RunHistory {
       return true;
     }
     if (stored !== null && !isNewerRecord(record, stored.record)) return true;
-    const bytes = new TextEncoder().encode(canonicalJson(record));
+    const bytes = documentBytes(record);
     const written = await (await bucket(BUCKETS.taskHistory)).update(runKey(runId), bytes, stored?.revision ?? 0);
     return written.ok || wasObserved(written);
   }
@@ -105,12 +105,9 @@ export class RunHistory {
   async #read(runId: string): Promise<{ revision: number; record: TaskHistoryRecord | null } | null> {
     const entry = await (await this.#context.bucket(BUCKETS.taskHistory)).get(runKey(runId));
     if (entry === null) return null;
-    const { revision, value } = entry;
-    try {
-      return { revision, record: decodeBytes(taskHistoryRecord, value, documentMaxBytes(BUCKETS.taskHistory)) };
-    } catch (error) {
-      if (isFleetError(error, "E_DECODE")) return { revision, record: null };
-      throw error;
-    }
+    const { value } = tryDecode(() =>
+      decodeBytes(taskHistoryRecord, entry.value, documentMaxBytes(BUCKETS.taskHistory))
+    );
+    return { revision: entry.revision, record: value ?? null };
   }
 }

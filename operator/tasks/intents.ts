@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
@@ -13,6 +12,7 @@ import type { Wave } from "../../fleet/tasks/run_state.ts";
 import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
+import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import type { TaskContext } from "./context.ts";
 import { isAuthorizedNow, seemsAuthorized } from "./placement.ts";
@@ -86,7 +86,7 @@ async function releaseOne(
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
   const workload = workloadOf(run.spec);
-  const attempt = new TextEncoder().encode(canonicalJson(workload.attempt(manifest, deviceId)));
+  const attempt = documentBytes(workload.attempt(manifest, deviceId));
   // Revision 0 conflicts with any earlier intent, even a removed one. Either way the device has been released.
   const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
   if (wasObserved(written)) return { kind: "observed" };

@@ -7,7 +7,6 @@
  * @module
  */
 import { BUCKETS, runKey } from "../../contracts/buckets.ts";
-import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, PLAN_CHUNKS_AT_ONCE, UPDATER_LOOK_MS } from "../../contracts/limits.ts";
 import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
@@ -16,6 +15,7 @@ import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
 import type { LeftOutDevice, RunTargets } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
+import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
@@ -130,7 +130,7 @@ async function freeze(
   const plans = await bucket(BUCKETS.taskPlan);
   await putAll(plans, [...chunks, ...leftOutDocuments({ runId, nonce, isPlanned: true }, leftOut)]);
   // Revision 0 rather than create(), which would also succeed over a deleted manifest.
-  const written = await plans.update(runKey(runId), new TextEncoder().encode(canonicalJson(manifest)), 0);
+  const written = await plans.update(runKey(runId), documentBytes(manifest), 0);
   if (wasObserved(written)) return { kind: "later", afterMs: null };
   if (written.ok) {
     const counts = { targets: manifest.targets, canaries: manifest.canaries, leftOut: leftOut.length };

@@ -135,7 +135,7 @@ testPlanning("a device whose agent has just started is waited for, and is a targ
     ({ status }) => status?.conditions?.some(({ reason }) => reason === "WaitingForUpdaters") ?? false,
   );
   assertEquals([status?.phase, status?.reason, status?.lastError], ["Planning", undefined, undefined]);
-  assert(status?.conditions?.some(({ message }) => message.endsWith("can do: d2")));
+  assert(status?.conditions?.some(({ message }) => message.endsWith("report their capabilities: d2")));
   await say(CAPABLE);
   await tasks.until("upgrade", { phase: "Complete", targets: 2, incapable: 0 });
 });
