@@ -7,7 +7,7 @@
 import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES } from "../contracts/limits.ts";
 import { decodeJournal, encodeJournal } from "../lib/durable/journal_codec.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../tests/fakes/upgrade_samples.ts";
-import { RECORD_SCHEMA, recordDecoder, type UpdaterRecord } from "../updater/agent_upgrade/record.ts";
+import { RECORD_SCHEMA, recordDecoder, type UpdaterRecord } from "../updater/agent_upgrade/journal.ts";
 import { compare } from "./comparison.ts";
 
 const HEX_DIGITS_OF_NUMBER = 12;

@@ -9,35 +9,35 @@ import type { FleetError } from "../contracts/errors.ts";
 import { usageError } from "../lib/program.ts";
 import type { OutputFormat } from "./commands/status.ts";
 
-/** What `--help` prints. */
-export const HELP_TEXT = `fleet-updater ${BUILD_VERSION}: upgrades the agent of this device, and rolls it back.
+export const HELP_TEXT =
+  `fleet-updater ${BUILD_VERSION}: upgrades this device's agent and system, and rolls back a failed agent.
 
 Usage:
   fleet-updater serve                     run the service (as its systemd unit does)
-  fleet-updater status [--output json]    show the current or last upgrade of the agent, and of the system
-  fleet-updater idle                      say whether nothing is under way, as install.sh asks
-  fleet-updater repair                    show what there is to repair
+  fleet-updater status [--output json]    show the current or last agent upgrade and system upgrade
+  fleet-updater idle                      check that no upgrade is in progress (used by install.sh)
+  fleet-updater repair                    show what needs repair
   fleet-updater repair --select previous  select the previous binary, start it, lift the quarantine
-  fleet-updater repair --select VERSION   the same with an installed version; also the way out of a corrupt journal
-  fleet-updater repair --renew-ledger     put the ledger of system upgrades aside and begin a new one, while no updater
-                                          runs; attempts made until now are refused from then on
+  fleet-updater repair --select VERSION   the same with an installed version; also replaces a corrupt journal
+  fleet-updater repair --renew-ledger     archive the system upgrade ledger and start a new one (stop the updater
+                                          first); attempts created until now will be refused
 
 Options:
   --root DIR       prefix of every managed path (default: none)
   --config FILE    configuration (default: ROOT/etc/harmony-fleet/updater.json)
   --output FORMAT  text or json (default: text)
-  --version        print the version and the form of this program
+  --version        print the version and build type
   --help           print this text
 
 Exit codes:
   0   done; nothing to repair
   1   refused or failed; the message says why and what to do
-  3   the device refuses attempts until root repairs it (status, idle, repair), or a rollback does not come to its end and
+  3   the device refuses attempts until root repairs it (status, idle, repair), or a rollback is stuck and
       root may select another binary (idle, repair)
-  4   an upgrade of the agent or the system is under way (idle)
-  64  the command line is wrong
-  70  a defect of this program
-  75  something outside is not as needed: no updater runs, disk, clock
+  4   an agent upgrade or system upgrade is in progress (idle)
+  64  invalid command line
+  70  internal error
+  75  temporary failure: the updater is not running, or a disk or clock problem
   78  the configuration or the journal cannot be used
 
 Examples:
@@ -46,14 +46,12 @@ Examples:
   sudo fleet-updater repair --select previous
 `;
 
-/** What a command line asks for. */
 export interface CommandLine {
   readonly command: "serve" | "status" | "idle" | "repair" | "help" | "version";
   readonly root: string;
   readonly config: string | undefined;
   readonly output: OutputFormat;
   readonly select: string | undefined;
-  /** Whether the ledger is put aside. */
   readonly renewLedger: boolean;
 }
 
@@ -61,12 +59,7 @@ function usage(problem: unknown): FleetError {
   return usageError("fleet-updater", problem);
 }
 
-/**
- * Reads a command line.
- *
- * @param args Words after the program's name
- * @throws {FleetError} `E_USAGE`
- */
+/** @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): CommandLine {
   let parsed;
   try {
@@ -88,7 +81,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
   }
   const { values, positionals: [command, ...rest] } = parsed;
   const { root = "" } = values;
-  // Links and the journal name their files by absolute paths: a relative root would make ones that lead nowhere.
+  // The link and the journal store absolute paths, so a relative root would leave them dangling.
   if (root !== "" && !root.startsWith("/")) throw usage(`--root is ${root}, must be an absolute path`);
   const common = {
     root,
@@ -99,13 +92,13 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
   };
   if (values.help === true) return { ...common, command: "help" };
   if (values.version === true) return { ...common, command: "version" };
-  if (rest.length > 0) throw usage(`${rest.join(" ")}: too many words`);
+  if (rest.length > 0) throw usage(`unexpected argument: ${rest.join(" ")}`);
   if (command !== "serve" && command !== "status" && command !== "idle" && command !== "repair") {
-    throw usage(command === undefined ? "a command is missing" : `${command} is no command`);
+    throw usage(command === undefined ? "missing command" : `unknown command: ${command}`);
   }
-  if (values.select !== undefined && command !== "repair") throw usage("--select belongs to repair");
-  if (common.renewLedger && command !== "repair") throw usage("--renew-ledger belongs to repair");
-  if (common.renewLedger && values.select !== undefined) throw usage("--renew-ledger and --select are two repairs");
+  if (values.select !== undefined && command !== "repair") throw usage("--select is only valid with repair");
+  if (common.renewLedger && command !== "repair") throw usage("--renew-ledger is only valid with repair");
+  if (common.renewLedger && values.select !== undefined) throw usage("--renew-ledger and --select cannot be combined");
   return { ...common, command };
 }
 

@@ -26,13 +26,13 @@ Deno.test("parseCommandLine() reads what there is to ask for", () => {
 });
 
 const WRONG: Readonly<Record<string, string>> = {
-  "": "a command is missing",
-  "stop": "stop is no command",
-  "status now": "now: too many words",
+  "": "missing command",
+  "stop": "unknown command: stop",
+  "status now": "unexpected argument: now",
   "status --output yaml": "--output is yaml, must be text or json",
-  "status --select previous": "--select belongs to repair",
-  "status --renew-ledger": "--renew-ledger belongs to repair",
-  "repair --renew-ledger --select previous": "--renew-ledger and --select are two repairs",
+  "status --select previous": "--select is only valid with repair",
+  "status --renew-ledger": "--renew-ledger is only valid with repair",
+  "repair --renew-ledger --select previous": "--renew-ledger and --select cannot be combined",
   "serve --root relative/path": "--root is relative/path, must be an absolute path",
   "serve --root": "Option '--root <value>' argument missing",
   "--nope": "Unknown option '--nope'",

@@ -1,5 +1,5 @@
 /**
- * `updater.json`, root's configuration of the updater (DESIGN 5, Managed paths).
+ * `updater.json`, the updater's configuration.
  *
  * @module
  */
@@ -56,28 +56,26 @@ const bounds = boundsDecoder(DEFAULT_BOUNDS);
 /** Lowered bounds, in ms. */
 export type UpdaterBounds = Decoded<typeof bounds>;
 
-/** Decodes `updater.json`. */
 export const updaterConfig = object({
   /** The one device whose attempts are accepted. */
   deviceId,
   /** `systemd`: units on a device. `process`: the updater supervises the agent itself. */
   services: object({ kind: oneOf(["systemd", "process"]) }),
   /**
-   * User of the agent and of the probe under `process`; absent means the updater's own, for fleets without root. Under
-   * `systemd` the unit says it.
+   * The user that runs the agent and the self-test under `process`; defaults to the updater's. Under `systemd`, the
+   * unit sets the user.
    */
   agentUser: optional(accountName),
-  /** Group that may speak to the socket; absent means the updater's own. */
+  /** The group that may connect to the socket; defaults to the updater's. */
   socketGroup: optional(accountName),
   tls: optional(object({
-    /** Certificates (PEM) that are trusted beside the system's. */
+    /** Certificates (PEM) to trust in addition to the system's. */
     caFile: optional(absolutePath),
   })),
   oci: optional(object({
-    /** Whether a registry may send the updater elsewhere for a blob, from https to https and without credentials. */
+    /** Whether to follow a registry's blob redirects, over https only and without credentials. */
     followBlobRedirects: optional(flag),
   })),
   bounds: optional(bounds),
 });
-/** The configuration of the updater. */
 export type UpdaterConfig = Decoded<typeof updaterConfig>;

@@ -1,6 +1,6 @@
 /**
- * `fleet-updater`: the root service that prepares, probes, switches, and commits or rolls back, and root's two commands
- * beside it.
+ * `fleet-updater`: the root service that upgrades the agent and the system, and the commands that inspect and repair
+ * it.
  *
  * @module
  */
@@ -14,13 +14,13 @@ import { printable } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { type CommandLine, HELP_TEXT, parseCommandLine } from "./command_line.ts";
 import { idleCommand } from "./commands/idle.ts";
-import { renewLedgerCommand } from "./commands/renew_ledger.ts";
 import { repairCommand } from "./commands/repair.ts";
 import { serveCommand } from "./commands/serve.ts";
 import { statusCommand } from "./commands/status.ts";
 import { updaterConfig } from "./config.ts";
+import { renewLedgerCommand } from "./repair/replace_records.ts";
 
-/** Takes a text whose foreign parts are escaped already: it may have several lines. */
+/** The caller escapes untrusted text, since the output may span several lines. */
 function print(text: string): void {
   Deno.stdout.writeSync(new TextEncoder().encode(text.endsWith("\n") ? text : `${text}\n`));
 }
@@ -35,7 +35,7 @@ async function run(
 ): Promise<number> {
   const paths = managedPaths(root);
   const log = createLogger();
-  const onUnknown = (problem: string) => log.warn("a part of the configuration is ignored", { problem });
+  const onUnknown = (problem: string) => log.warn("ignoring part of the configuration", { problem });
   const configured = () => readConfig(config ?? paths.updaterConfig, updaterConfig, { onUnknown });
   switch (command) {
     case "help":
@@ -60,7 +60,7 @@ async function run(
         print,
         progress,
         signal,
-        ...(select === undefined ? {} : { select }),
+        select,
       });
     case "serve":
       return await serveCommand({ paths, config: await configured(), log, signal });

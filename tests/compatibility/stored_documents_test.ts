@@ -18,9 +18,9 @@ import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contra
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { JournalStore } from "../../updater/agent_upgrade/journal_store.ts";
+import { JournalStore } from "../../updater/agent_upgrade/journal.ts";
 import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
-import { LedgerStore } from "../../updater/system_upgrade/ledger_store.ts";
+import { LedgerStore } from "../../updater/system_upgrade/ledger.ts";
 import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
 import { PATHS } from "../simulation/system_upgrade/simulated_machine.ts";
 import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";

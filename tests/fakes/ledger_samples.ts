@@ -5,9 +5,8 @@
  */
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
-import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFinding } from "../../updater/system_upgrade/ledger.ts";
-import { beginRun, moveRun, type RunMove } from "../../updater/system_upgrade/rewrite_ledger.ts";
-import type { UpgradeEventBody } from "../../updater/system_upgrade/upgrade_event.ts";
+import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../updater/system_upgrade/ledger.ts";
+import { beginRun, moveRun, type RunMove, type SystemEvent } from "../../updater/system_upgrade/transitions.ts";
 
 /** Time at which the sample attempt is accepted, in ms since the epoch. */
 export const LEDGER_START_MS = Date.parse("2026-06-01T12:00:00.000Z");
@@ -49,14 +48,14 @@ export function runUid(index: number): string {
  *
  * @param attempt The attempt. Default the sample
  */
-export function accepted(attempt = sampleSystemAttempt()): Extract<UpgradeEventBody, { kind: "AttemptAccepted" }> {
+export function accepted(attempt = sampleSystemAttempt()): Extract<SystemEvent, { kind: "AttemptAccepted" }> {
   return { kind: "AttemptAccepted", attempt, digest: canonicalDigest(attempt), ...FIRST_BOOT };
 }
 
 const NONE = { count: 0, names: [] };
 
 /** What a simulation found. */
-export const SIMULATED: Extract<UpgradeEventBody, { kind: "UpgradeSimulated" }> = {
+export const SIMULATED: Extract<SystemEvent, { kind: "UpgradeSimulated" }> = {
   kind: "UpgradeSimulated",
   upgraded: { count: 2, names: ["lab-app", "libc6"] },
   installed: NONE,
@@ -66,8 +65,8 @@ export const SIMULATED: Extract<UpgradeEventBody, { kind: "UpgradeSimulated" }> 
   rebootDue: false,
 };
 
-/** A finding. */
-export const APT_FINDING: UpgradeFinding = {
+/** A failure. */
+export const APT_FAILURE: UpgradeFailure = {
   reason: "UpgradeFailed",
   failureClass: "policy",
   error: "E: Sub-process /usr/bin/dpkg returned an error code (1)",
@@ -75,7 +74,7 @@ export const APT_FINDING: UpgradeFinding = {
 };
 
 /** One event of every kind, with the variants that lead elsewhere. */
-export const LEDGER_EVENTS: Readonly<Record<string, UpgradeEventBody>> = {
+export const LEDGER_EVENTS: Readonly<Record<string, SystemEvent>> = {
   "AttemptAccepted (the same)": accepted(),
   "AttemptAccepted (another)": accepted(sampleSystemAttempt({ attemptId: runUid(1) })),
   "HostChecked": { kind: "HostChecked", pending: false },
@@ -90,7 +89,7 @@ export const LEDGER_EVENTS: Readonly<Record<string, UpgradeEventBody>> = {
   "PackagesUpgraded": { kind: "PackagesUpgraded" },
   "PackagesAudited": { kind: "PackagesAudited" },
   "OldKernelsRemoved": { kind: "OldKernelsRemoved" },
-  "StepFailed": { kind: "StepFailed", finding: APT_FINDING },
+  "StepFailed": { kind: "StepFailed", failure: APT_FAILURE },
 };
 
 const BEGUN = beginRun(EMPTY_LEDGER, { ...accepted(), atMs: LEDGER_START_MS });
@@ -119,5 +118,5 @@ export const SAMPLE_LEDGERS: Readonly<Record<string, Ledger>> = {
   "rebooting": at({ phase: "rebooting" }, { touched: true, summary: SUMMARY }),
   "rebooting (nothing upgraded)": at({ phase: "rebooting" }),
   "succeeded": at({ phase: "succeeded", reason: "NothingToDo" }),
-  "failed": at({ phase: "failed", finding: APT_FINDING }, { touched: true }),
+  "failed": at({ phase: "failed", failure: APT_FAILURE }, { touched: true }),
 };

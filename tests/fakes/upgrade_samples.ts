@@ -6,13 +6,13 @@
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { binaryPath, managedPaths } from "../../contracts/managed_paths.ts";
-import type { EventBody, EventKind } from "../../updater/agent_upgrade/event.ts";
+import type { AgentEvent } from "../../updater/agent_upgrade/transitions.ts";
 import {
   EMPTY_RECORD,
-  type Finding,
+  type Failure,
   type Transaction,
   type UpdaterRecord,
-} from "../../updater/agent_upgrade/record.ts";
+} from "../../updater/agent_upgrade/journal.ts";
 
 /** Paths of the samples. */
 export const SAMPLE_PATHS = managedPaths("");
@@ -38,14 +38,14 @@ export function sampleAttempt(overrides: Partial<AgentUpgradeAttempt> = {}): Age
 }
 
 /** A finding that is the binary's fault. */
-export const VERSION_FINDING: Finding = {
+export const VERSION_FINDING: Failure = {
   reason: "NeverReady",
   failureClass: "version",
   error: "the agent was not ready in time",
 };
 
 /** A finding that is the surroundings' fault. */
-export const ENVIRONMENT_FINDING: Finding = {
+export const ENVIRONMENT_FINDING: Failure = {
   reason: "EnvironmentUnavailable",
   failureClass: "environment",
   error: "the agent exited with 75 before it was ready",
@@ -94,15 +94,17 @@ const accepted = {
 } as const;
 
 /** Events of one kind, by the name that tables show: where a field changes the answer there are two. */
-const SAMPLES_BY_KIND: { readonly [K in EventKind]: Readonly<Record<string, Extract<EventBody, { kind: K }>>> } = {
+const SAMPLES_BY_KIND: {
+  readonly [K in AgentEvent["kind"]]: Readonly<Record<string, Extract<AgentEvent, { kind: K }>>>;
+} = {
   AttemptAccepted: {
     "AttemptAccepted": { ...accepted, alreadySelected: false },
     "AttemptAccepted (already selected)": { ...accepted, alreadySelected: true },
   },
   CandidatePrepared: { "CandidatePrepared": { kind: "CandidatePrepared" } },
-  PreparationFailed: { "PreparationFailed": { kind: "PreparationFailed", finding: ENVIRONMENT_FINDING } },
+  PreparationFailed: { "PreparationFailed": { kind: "PreparationFailed", failure: ENVIRONMENT_FINDING } },
   ProbePassed: { "ProbePassed": { kind: "ProbePassed" } },
-  ProbeFailed: { "ProbeFailed": { kind: "ProbeFailed", finding: VERSION_FINDING } },
+  ProbeFailed: { "ProbeFailed": { kind: "ProbeFailed", failure: VERSION_FINDING } },
   ServiceStopped: { "ServiceStopped": { kind: "ServiceStopped" } },
   StopFailed: { "StopFailed": { kind: "StopFailed", error: "a process is left" } },
   BinarySelected: { "BinarySelected": { kind: "BinarySelected" } },
@@ -111,8 +113,8 @@ const SAMPLES_BY_KIND: { readonly [K in EventKind]: Readonly<Record<string, Extr
   RestoreFailed: { "RestoreFailed": { kind: "RestoreFailed", error: "it is not there" } },
   ServiceStarted: { "ServiceStarted": { kind: "ServiceStarted" } },
   StartFailed: {
-    "StartFailed (version)": { kind: "StartFailed", finding: VERSION_FINDING },
-    "StartFailed (environment)": { kind: "StartFailed", finding: ENVIRONMENT_FINDING },
+    "StartFailed (version)": { kind: "StartFailed", failure: VERSION_FINDING },
+    "StartFailed (environment)": { kind: "StartFailed", failure: ENVIRONMENT_FINDING },
   },
   JobInconclusive: { "JobInconclusive": { kind: "JobInconclusive", error: "the job was canceled" } },
   ServiceLeft: { "ServiceLeft": { kind: "ServiceLeft" } },
@@ -122,7 +124,7 @@ const SAMPLES_BY_KIND: { readonly [K in EventKind]: Readonly<Record<string, Extr
 };
 
 /** One event of every kind that changes the answer, by the name that tables show. */
-export const SAMPLE_EVENTS: Readonly<Record<string, EventBody>> = Object.assign(
+export const SAMPLE_EVENTS: Readonly<Record<string, AgentEvent>> = Object.assign(
   {},
   ...Object.values(SAMPLES_BY_KIND),
 );

@@ -1,5 +1,8 @@
 /**
- * Brings a candidate's bytes durably to its managed path, or verifies the ones that are there.
+ * Downloads a candidate to its managed path, or verifies the binary that is already there.
+ *
+ * A broken download leaves at most one partial file, which the next attempt for the same SHA-256 resumes. It sits next
+ * to the binaries, so keeping it takes one rename. It is never synced or trusted: the digest of the whole decides.
  *
  * @module
  */
@@ -12,59 +15,35 @@ import {
   HTTPS_REQUEST_TIMEOUT_MS,
   INSTALL_RESERVE_BYTES,
 } from "../../contracts/limits.ts";
+import { pause } from "../../lib/async.ts";
 import { backoffMs, type Clock } from "../../lib/deadline.ts";
 import type { FileSystem, WritableFile } from "../../lib/durable/file_system.ts";
 import { makeDirectoryDurably, syncDirectory } from "../../lib/durable/fsync.ts";
-import { removeStaleTemps, replaceFileWith, splitPath } from "../../lib/durable/replace_file.ts";
-import { digestFile, Sha256Stream } from "../../lib/sha256_stream.ts";
-import { isWorthKeeping, keepPartial, partialPath, removePartials } from "./partial_artifact.ts";
-import type { Fetcher, FetchRequest } from "./ports.ts";
+import { joinPath, removeStaleTemps, replaceFileWith, splitPath } from "../../lib/durable/replace_file.ts";
+import type { Fetcher, FetchRequest } from "../../lib/fetch/fetcher.ts";
+import { Sha256Stream } from "../../lib/sha256_stream.ts";
+import { installedDigest } from "./binaries.ts";
 
 const BINARY_MODE = 0o755;
 const DIRECTORY_MODE = 0o755;
+const PARTIAL_NAME_REGEXP = /^\.partial-[0-9a-f]{64}$/;
 
-/** What {@link prepareCandidate} works with. */
-export interface CandidateContext {
+interface CandidateContext {
   readonly fs: FileSystem;
   readonly fetcher: Fetcher;
   readonly clock: Clock;
 }
 
-/** What was done, and with how many bytes. */
 export interface PreparedCandidate {
   readonly how: "fetched" | "resumed" | "reused";
   readonly sizeBytes: number;
 }
 
 /**
- * SHA-256 of an installed binary, or null when there is no file at the path.
+ * Durably installs an attempt's candidate. A file with a different digest is replaced by rename; admission has made
+ * sure that it is not in use.
  *
- * @param fs The file system
- * @param path A managed binary's path
- * @param signal Ends the reading
- */
-export async function installedDigest(
-  fs: FileSystem,
-  path: string,
-  signal: AbortSignal,
-): Promise<{ readonly sha256: string; readonly sizeBytes: number } | null> {
-  const info = await fs.stat(path);
-  if (info?.kind !== "file") return null;
-  // What is larger than any artifact may be is no artifact: it is replaced, not read.
-  if (info.sizeBytes > ARTIFACT_MAX_BYTES) return { sha256: "", sizeBytes: info.sizeBytes };
-  return await digestFile(fs, path, { maxBytes: ARTIFACT_MAX_BYTES, signal });
-}
-
-/**
- * Installs the candidate of an attempt. Bytes with another digest at the path are replaced by rename; admission has
- * refused an attempt whose path the link selects.
- *
- * @param context File system and fetcher
- * @param attempt The attempt
- * @param targetPath The managed path of its version
- * @param signal Ends the transfer
- * @throws {FleetError} `E_DISK_SPACE`, `E_DIGEST_MISMATCH`, `E_FSYNC` (fatal), or what the fetcher and the files throw;
- * the path is then as it was, and what came of a transfer that broke is kept for the next attempt
+ * @throws {FleetError} `E_DISK_SPACE`, `E_DIGEST_MISMATCH`, `E_FSYNC` (fatal), or a fetch or file system error
  */
 export async function prepareCandidate(
   context: CandidateContext,
@@ -79,7 +58,7 @@ export async function prepareCandidate(
   await removeStaleTemps(fs, directory);
   const present = await installedDigest(fs, targetPath, signal);
   if (present?.sha256 === artifact.sha256) {
-    // An updater that was killed right after the rename left a name in memory only; the link must not outlive it.
+    // If the last updater was killed between rename and sync, the binary is not durable yet.
     await syncDirectory(fs, directory);
     return { how: "reused", sizeBytes: present.sizeBytes };
   }
@@ -93,23 +72,22 @@ export async function prepareCandidate(
       { mode: BINARY_MODE },
       (file, temp) => transfer(context, { ...artifact, timeoutMs }, { file, temp, partial }, signal),
     );
-  const prepared = await started(context.clock, signal, install, () => fs.remove(partial));
+  const prepared = await withRetries(context.clock, signal, install, () => fs.remove(partial));
   await removePartials(fs, directory);
   return prepared;
 }
 
 /**
- * Begins a fetch until it succeeds or its end is final. Parts that are not of one artifact are given up, and it is begun from
- * the start. A refusal is the release's fault only when the same one comes twice: a single answer may be that of a proxy, or
- * of a mirror that is just being written.
+ * Starts over if a download cannot be resumed. Blames the release only when the same refusal comes twice, because a
+ * single response may come from a proxy or from a mirror that is still syncing.
  */
-async function started<T>(
+async function withRetries<T>(
   clock: Clock,
   signal: AbortSignal,
   start: (timeoutMs: number) => Promise<T>,
-  dropParts: () => Promise<unknown>,
+  dropPartial: () => Promise<unknown>,
 ): Promise<T> {
-  // All tries together have the time of one request.
+  // All tries share the time limit of one request.
   const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
   let refusal: string | undefined;
   for (let starts = 1;; starts++) {
@@ -118,25 +96,22 @@ async function started<T>(
     } catch (error) {
       if (!isFleetError(error) || starts >= FETCH_STARTS_MAX || clock.monotonicMs() >= endMs) throw error;
       if (error.code === "E_FETCH_RANGE") {
-        await dropParts();
+        await dropPartial();
         continue;
       }
       if (!isRefusal(error) || error.message === refusal) throw error;
       refusal = error.message;
-      // A signal that ends the pause ends the next start.
-      await clock.sleep(backoffMs(0, { minMs: FETCH_RESUME_MIN_MS, maxMs: FETCH_RESUME_MIN_MS }), signal).catch(
-        () => {},
-      );
+      await pause(clock, backoffMs(0, { minMs: FETCH_RESUME_MIN_MS, maxMs: FETCH_RESUME_MIN_MS }), signal);
     }
   }
 }
 
-/** Whether a server's answer ended a fetch, and not the way to it or a rule that needs none. */
+/** Whether the server's response ended the download, as opposed to the network or a local rule. */
 function isRefusal({ code, failureClass }: FleetError): boolean {
   return failureClass === "policy" && code !== "E_FETCH_URL";
 }
 
-/** A partial file is given up before an attempt is. */
+/** Deletes the partial file if that is what it takes to make room. */
 async function requireSpace(fs: FileSystem, directory: string, maxBytes: number): Promise<void> {
   const needed = maxBytes + INSTALL_RESERVE_BYTES;
   if (await fs.freeBytes(directory) >= needed) return;
@@ -144,19 +119,18 @@ async function requireSpace(fs: FileSystem, directory: string, maxBytes: number)
   const free = await fs.freeBytes(directory);
   if (free >= needed) return;
   throw new FleetError(
-    `Cannot install below ${directory}: ${free} bytes are free, the artifact and a reserve need ${needed}`,
+    `Cannot install in ${directory}: ${free} bytes are free, but the artifact and a reserve need ${needed}`,
     { code: "E_DISK_SPACE", retry: "transient", failureClass: "environment" },
   );
 }
 
-/** Where the bytes go, and where they are kept when the way to the rest of them breaks. */
 interface Destination {
   readonly file: WritableFile;
   readonly temp: string;
   readonly partial: string;
 }
 
-/** One pass: every chunk is counted, hashed and written; what a wrong digest left is removed by the caller. */
+/** Counts, hashes and writes each chunk in one pass. On failure the caller removes the temporary file. */
 async function transfer(
   { fs, fetcher }: CandidateContext,
   request: FetchRequest,
@@ -166,33 +140,53 @@ async function transfer(
   const digest = new Sha256Stream(Math.min(request.maxBytes, ARTIFACT_MAX_BYTES));
   const isWhole = () => digest.hex() === request.sha256;
   try {
-    await take(digest, file, await fs.readChunks(partial) ?? []);
+    await append(digest, file, await fs.readChunks(partial) ?? []);
   } catch (error) {
-    // It is a convenience: one that is too large or cannot be read must not stand in the way.
+    // An oversized or unreadable partial file must not block the upgrade.
     if (!isFleetError(error) || error.retry === "fatal") throw error;
-    throw unusableRemainder(error);
+    throw unusablePartial(error);
   }
   const offsetBytes = digest.sizeBytes;
   // A transfer may have broken after the last byte.
   if (!isWhole()) {
     try {
-      await take(digest, file, fetcher.fetch({ ...request, offsetBytes, isWhole }, signal));
+      await append(digest, file, fetcher.fetch({ ...request, offsetBytes, isWhole }, signal));
     } catch (error) {
       if (isWorthKeeping(error) && digest.sizeBytes > 0) await keepPartial(fs, temp, partial);
       throw error;
     }
   }
   if (isWhole()) return { how: offsetBytes > 0 ? "resumed" : "fetched", sizeBytes: digest.sizeBytes };
-  if (offsetBytes > 0) throw unusableRemainder();
-  throw new FleetError(`The artifact's SHA-256 is ${digest.hex()}, the attempt wants ${request.sha256}`, {
+  if (offsetBytes > 0) throw unusablePartial();
+  throw new FleetError(`The artifact's SHA-256 is ${digest.hex()}, expected ${request.sha256}`, {
     code: "E_DIGEST_MISMATCH",
     failureClass: "policy",
     field: "artifact.sha256",
   });
 }
 
-function unusableRemainder(cause?: unknown): FleetError {
-  return new FleetError("What an earlier attempt has left is not the beginning of the artifact", {
+async function append(
+  digest: Sha256Stream,
+  file: WritableFile,
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): Promise<void> {
+  for await (const chunk of chunks) {
+    // Hash the chunk while it is being written.
+    const written = file.write(chunk);
+    try {
+      digest.update(chunk);
+    } finally {
+      await written;
+    }
+  }
+}
+
+export function partialPath(directory: string, sha256: string): string {
+  return joinPath(directory, `.partial-${sha256}`);
+}
+
+function unusablePartial(cause?: unknown): FleetError {
+  return new FleetError("The partial download from an earlier attempt does not match the artifact", {
     code: "E_FETCH_RANGE",
     retry: "transient",
     failureClass: "environment",
@@ -200,18 +194,24 @@ function unusableRemainder(cause?: unknown): FleetError {
   });
 }
 
-async function take(
-  digest: Sha256Stream,
-  file: WritableFile,
-  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-): Promise<void> {
-  for await (const chunk of chunks) {
-    // The disk takes the chunk while it is hashed.
-    const written = file.write(chunk);
-    try {
-      digest.update(chunk);
-    } finally {
-      await written;
-    }
+/** Whether only the connection failed, so that the bytes received so far may be good. */
+function isWorthKeeping(error: unknown): boolean {
+  return isFleetError(error) && error.failureClass === "environment" && error.code.startsWith("E_FETCH_") &&
+    error.code !== "E_FETCH_RANGE";
+}
+
+/** Best effort: without the partial file, the next attempt starts from the beginning. */
+async function keepPartial(fs: FileSystem, temp: string, path: string): Promise<void> {
+  try {
+    await fs.rename(temp, path);
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+  }
+}
+
+async function removePartials(fs: FileSystem, directory: string, except?: string): Promise<void> {
+  for (const name of await fs.list(directory)) {
+    const path = joinPath(directory, name);
+    if (PARTIAL_NAME_REGEXP.test(name) && path !== except) await fs.remove(path);
   }
 }

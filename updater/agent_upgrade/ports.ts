@@ -1,18 +1,19 @@
 /**
- * What the updater's interpreter needs of the outside. Each adapter passes the conformance suite of its port.
+ * The ports of an agent upgrade. Each adapter passes its port's conformance suite.
  *
  * @module
  */
-import type { PostMortem } from "../../contracts/agent_upgrade.ts";
+import type { RunOutcome } from "../services/run_bounded.ts";
+import type { Failure } from "./journal.ts";
 
 export type { Fetcher, FetchRequest } from "../../lib/fetch/fetcher.ts";
 
-/** How a start ended. Only `failed` is a verdict on the process (DESIGN 5, Verdicts). */
+/** Only `failed` is a verdict on the process. */
 export type StartOutcome =
   | { readonly kind: "ready"; readonly invocationId?: string }
   | {
     readonly kind: "failed";
-    /** systemd's result word; the last two are the machine's doing. */
+    /** systemd's `Result`. The last two are the machine's fault. */
     readonly result:
       | "protocol"
       | "exit-code"
@@ -37,13 +38,12 @@ export type StartOutcome =
     readonly message: string;
   };
 
-/** How a stop ended. Stopped means inactive or failed, with no process left. */
+/** Stopped means inactive or failed, with no process left. */
 export type StopOutcome =
   | { readonly kind: "stopped" }
   | { readonly kind: "not-stopped"; readonly message: string }
   | { readonly kind: "no-verdict"; readonly message: string };
 
-/** What the service manager knows of the agent. */
 export interface ServiceState {
   readonly active: "active" | "activating" | "deactivating" | "inactive" | "failed";
   readonly mainPid?: number;
@@ -53,49 +53,49 @@ export interface ServiceState {
   readonly restarts: number;
 }
 
-/** The service manager of the agent's one unit. No method throws for what the process does. */
+/** Controls the agent's unit. A failure of the process is an outcome, never an exception. */
 export interface ServiceManager {
   /** Name of the unit, for status fields. */
   readonly unit: string;
-  /** Where its output stands in journald; absent where no journal has it. */
+  /** The unit's name in journald, if its output goes there. */
   readonly journalUnit?: string;
   /**
-   * Starts the agent that the link selects and waits for READY, failure or the bound. Active already: `ready`. Never
-   * refused for earlier starts or failures.
+   * Starts the agent that the link selects and waits for READY, failure or the timeout. Returns `ready` if it is
+   * already active. Earlier starts and failures never cause a refusal.
    */
   start(): Promise<StartOutcome>;
-  /**
-   * Has the agent that the link selects started, unless it runs or is being started, and waits for nothing: from then on
-   * it is kept running like any other.
-   */
+  /** Starts the agent unless it is running or starting, without waiting, and keeps it running from then on. */
   leaveRunning(): Promise<void>;
-  /** Stops it and waits until no process is left or the bound has passed. Not running: `stopped`. */
+  /** Stops the agent and waits until no process is left or the timeout passes. Succeeds if it is not running. */
   stop(): Promise<StopOutcome>;
-  /** What is known now. */
   show(): Promise<ServiceState>;
 }
 
-/** A service manager as the updater's own life uses it. */
+/** A service manager with hooks for the updater's startup and shutdown. */
 export interface ManagedService extends ServiceManager {
-  /** Has the agent started unless it runs or is being started, where nobody else does so at boot. */
+  /** Starts the agent if nothing else does so at boot. */
   ensureRunning(): void;
-  /** Ends the updater's part, not the agent. What is under way ends without a verdict. */
+  /** Leaves the agent running. Jobs in progress end without a verdict. */
   close(): Promise<void>;
 }
 
-/** How a probe ended. */
 export type ProbeOutcome =
   | { readonly kind: "passed" }
-  | {
-    readonly kind: "failed";
-    readonly reason: string;
-    readonly error: string;
-    readonly failureClass: "version" | "environment" | "internal";
-    readonly postMortem: PostMortem;
-  };
+  | { readonly kind: "failed" } & Required<Failure>;
 
-/** Runs a candidate's self-test. */
 export interface Prober {
   /** Runs `<path> --self-test`, bounded in time and output, and requires the compiled version. Never throws. */
   probe(path: string, targetVersion: string, signal: AbortSignal): Promise<ProbeOutcome>;
 }
+
+/**
+ * Runs a candidate to completion, as a child process or in a transient unit, and leaves no process behind.
+ *
+ * @throws The runtime's spawn error, or a `FleetError`: of class `environment` if the machine is at fault, with code
+ * `E_NOT_EXECUTABLE` if the candidate is
+ */
+export type CandidateRunner = (
+  path: string,
+  args: readonly string[],
+  bounds: { readonly timeoutMs: number; readonly signal: AbortSignal },
+) => Promise<RunOutcome>;

@@ -1,198 +1,217 @@
 /**
- * What stands between the socket and the interpreter: gathers what admission looks at, and answers a request with the
- * outcome of its attempt.
+ * Handles the requests on the updater's socket: reports the state, admits an agent upgrade and waits for its outcome,
+ * and passes system upgrades on.
  *
  * @module
  */
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { bounded } from "../../contracts/formats.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
-import type {
-  AttemptOutcome,
-  UpdaterRefusal,
-  UpdaterResponse,
-  UpdaterState,
-} from "../../contracts/updater_protocol.ts";
+import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import { AdmissionLock } from "../machine/admission_lock.ts";
-import { installedDigest } from "./candidate.ts";
-import { admit, refuse } from "./admission.ts";
-import { updaterStateOf } from "./projection.ts";
-import { isActive } from "./record.ts";
-import type { Interpreter } from "./interpreter.ts";
-import { selectedBinary } from "./selected_binary.ts";
+import type { Mutex } from "../machine/mutex.ts";
+import {
+  type Availability,
+  refuse,
+  type Refused,
+  refuseForGood,
+  refuseForNow,
+  refuseIfUnavailable,
+  uuidReused,
+  wrongDevice,
+} from "../machine/refusal.ts";
+import type { UpdaterHandlers } from "../socket/server.ts";
 import type { SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
+import { installedDigest, selectedBinary } from "./binaries.ts";
+import { isActive, isQuarantined, type JournalStore, statusOf, type UpdaterRecord } from "./journal.ts";
+import type { AgentUpgradeMachine } from "./machine.ts";
 
-/** What the service works with. */
-export interface UpgradeServiceOptions {
-  readonly interpreter: Interpreter;
-  readonly journal: { readonly reserveComplete: boolean; readonly problem: string | undefined };
+interface UpgradeServiceOptions {
+  readonly machine: AgentUpgradeMachine;
+  readonly journal: Pick<JournalStore, "reserveComplete" | "problem">;
   readonly fs: LinkedFileSystem;
   readonly paths: ManagedPaths;
   readonly log: Logger;
   readonly deviceId: string;
   readonly arch: string;
+  /** URL schemes that the updater can fetch. */
   readonly schemes: readonly string[];
   readonly updaterVersion: string;
-  /** The agent's unit in journald, where it has one. */
-  readonly journalUnit?: string;
-  readonly bootId?: string;
-  /** Held by whoever admits an attempt of either kind. Default one of its own */
-  readonly lock?: AdmissionLock;
-  /** The part that upgrades the system, where there is one. */
-  readonly systemUpgrades?: SystemUpgrades;
+  readonly journalUnit?: string | undefined;
+  readonly bootId?: string | undefined;
+  /** Shared with system upgrades. Held from the decision to admit an attempt until its record is durable. */
+  readonly lock: Mutex;
+  readonly systemUpgrades: SystemUpgrades;
 }
 
-/** Answers the requests of the updater's socket. */
-export class UpgradeService {
+export class UpgradeService implements UpdaterHandlers {
   readonly #options: UpgradeServiceOptions;
-  /** Until the record of an attempt that is being admitted is durable, every other request waits. */
-  readonly #lock: AdmissionLock;
 
   constructor(options: UpgradeServiceOptions) {
     this.#options = options;
-    this.#lock = options.lock ?? new AdmissionLock();
   }
 
-  /** The updater's state now. */
-  async state(): Promise<UpdaterState> {
-    const { fs, interpreter, journal, paths, updaterVersion, schemes, systemUpgrades, journalUnit } = this.#options;
-    // Looked at each time: whoever corrects it is told so at once.
+  async status(): Promise<UpdaterState> {
+    const { fs, paths, machine, journal, lock, updaterVersion, schemes, systemUpgrades, journalUnit } = this.#options;
+    // Not cached, so that a fix to the link shows at once.
     const selection = await selectedBinary(fs, paths);
-    const { status, ledgerProblem } = systemUpgrades ?? {};
-    return updaterStateOf(interpreter.record, {
-      updaterVersion,
-      capabilities: [...schemes, ...systemUpgrades?.capabilities ?? []],
-      ...(journalUnit === undefined ? {} : { journalUnit }),
-      admitting: this.#lock.admitting !== null,
-      systemUpgradeActive: systemUpgrades?.active ?? false,
-      ...(status === undefined ? {} : { systemUpgrade: status }),
-      ...(ledgerProblem === undefined ? {} : { ledgerProblem }),
-      ...("problem" in selection ? { linkProblem: selection.problem } : {}),
-      ...(journal.problem === undefined ? {} : { journalProblem: journal.problem }),
+    const capabilities = [...schemes, ...systemUpgrades.capabilities];
+    const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
+    return defined({
+      ...state,
+      busy: state.busy || lock.locked || systemUpgrades.active,
+      systemUpgrade: systemUpgrades.status,
+      ledgerProblem: systemUpgrades.ledgerProblem,
+      linkProblem: selection.problem,
+      journalProblem: journal.problem,
     });
   }
 
-  /**
-   * Runs an attempt, at most once whatever is repeated, and answers when it has ended.
-   *
-   * @param attempt The decoded attempt
-   * @param document The attempt as it came: the digest is taken over all of it
-   * @param signal Ends the wait, never the transaction
-   * @param agentVersion Version of the agent that asks, which is READY; undefined where it does not say so
-   */
   async upgrade(
     attempt: AgentUpgradeAttempt,
     document: unknown,
     signal: AbortSignal,
     agentVersion?: string,
   ): Promise<UpdaterResponse> {
-    const { interpreter, journal, deviceId, arch, schemes, systemUpgrades } = this.#options;
+    const { machine, journal, lock, deviceId, arch, schemes, systemUpgrades } = this.#options;
     const digest = canonicalDigest(document);
-    while (this.#lock.admitting !== null) await this.#lock.admitting;
-    const decision = admit(interpreter.record, attempt, digest, {
-      deviceId,
-      arch,
-      schemes,
-      reserveComplete: journal.reserveComplete,
-      systemUpgradeActive: systemUpgrades?.active ?? false,
-      stopping: interpreter.stopping,
+    const admission = await lock.hold(async () => {
+      const decision = admit(machine.record, attempt, digest, {
+        deviceId,
+        arch,
+        schemes,
+        reserveComplete: journal.reserveComplete,
+        systemUpgradeActive: systemUpgrades.active,
+        stopping: machine.stopping,
+      });
+      return decision.kind === "admit" ? await this.#begin(attempt, digest, signal, agentVersion) : decision;
     });
-    if (decision.kind === "refuse") return { ok: false, error: decision.refusal };
-    if (decision.kind === "answer") return { ok: true, state: await this.state(), outcome: decision.outcome };
-    if (decision.kind === "admit") {
-      const refusal = await this.#lock.hold(() => this.#begin(attempt, digest, signal, agentVersion));
-      if (refusal !== undefined) return { ok: false, error: refusal };
-    }
-    await interpreter.idle(signal);
-    return await this.#answer(attempt.attemptId);
+    if (admission.kind === "refuse") return { ok: false, error: admission.refusal };
+    if (admission.kind === "answer") return { ok: true, state: await this.status(), outcome: admission.outcome };
+    await machine.idle(signal);
+    const outcome = outcomeOf(machine.record, attempt.attemptId);
+    if (outcome !== undefined) return { ok: true, state: await this.status(), outcome };
+    const message = `attempt ${attempt.attemptId} is still in progress; check the status`;
+    return { ok: false, error: refuse("E_STOPPING", message, "environment") };
   }
 
-  /**
-   * Takes an attempt of a system upgrade and answers as soon as it is durable, with how it stands.
-   *
-   * @param attempt The decoded attempt
-   * @param document The attempt as it came
-   */
   async systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse> {
-    const { systemUpgrades } = this.#options;
-    if (systemUpgrades === undefined) {
-      return { ok: false, error: refuse("E_UNSUPPORTED_OPERATION", "this updater has no system upgrades") };
-    }
-    const answer = await systemUpgrades.request(attempt, document);
-    return answer.ok
-      ? { ok: true, state: await this.state(), systemUpgrade: answer.status }
-      : { ok: false, error: answer.refusal };
+    const answer = await this.#options.systemUpgrades.request(attempt, document);
+    if (!answer.ok) return { ok: false, error: answer.refusal };
+    return { ok: true, state: await this.status(), systemUpgrade: answer.status };
   }
 
+  /** Makes the checks that need the disk, then starts the transaction. */
   async #begin(
     attempt: AgentUpgradeAttempt,
     digest: string,
     signal: AbortSignal,
     agentVersion: string | undefined,
-  ): Promise<UpdaterRefusal | undefined> {
-    const { interpreter, journal, log, bootId } = this.#options;
+  ): Promise<Admission> {
+    const { machine, journal, log, bootId } = this.#options;
     try {
-      const selection = await this.#gather(attempt, signal, agentVersion);
-      if ("code" in selection) return selection;
-      await interpreter.take({
-        kind: "AttemptAccepted",
-        attempt,
-        digest,
-        ...selection,
-        ...(bootId === undefined ? {} : { bootId }),
-      });
-      return undefined;
+      const plan = await this.#planSwitch(attempt, signal, agentVersion);
+      if ("refusal" in plan) return plan;
+      await machine.dispatch({ kind: "AttemptAccepted", attempt, digest, ...plan, bootId });
+      return { kind: "attach" };
     } catch (error) {
-      log.error("attempt not begun", { attemptId: attempt.attemptId, error: errorText(error) });
-      const why = journal.problem ?? errorText(error);
-      return refuse("E_INTERNAL", bounded(`the attempt was not begun: ${why}`), "environment");
+      log.error("attempt not started", { attemptId: attempt.attemptId, error: errorText(error) });
+      return refuseForNow("E_INTERNAL", `the attempt was not started: ${journal.problem ?? errorText(error)}`);
     }
   }
 
-  /**
-   * What the attempt begins from. Where the link selects the target already it is complete only if that very version runs and
-   * asks; else somebody has changed the link under an older process, and the attempt runs as any other.
-   */
-  async #gather(
-    attempt: AgentUpgradeAttempt,
+  async #planSwitch(
+    { targetVersion, artifact }: AgentUpgradeAttempt,
     signal: AbortSignal,
     agentVersion: string | undefined,
-  ): Promise<{ previousPath: string; targetPath: string; alreadySelected: boolean } | UpdaterRefusal> {
+  ): Promise<{ previousPath: string; targetPath: string; alreadySelected: boolean } | Refused> {
     const { fs, paths } = this.#options;
-    const selection = await selectedBinary(fs, paths);
-    if ("problem" in selection) {
-      // It gets no better by trying: only root can correct it.
-      return { ...refuse("E_LINK_UNUSABLE", selection.problem, "environment"), retryable: false };
+    const { path, problem } = await selectedBinary(fs, paths);
+    if (problem !== undefined) {
+      // Retrying does not help: only root can fix the link.
+      return { kind: "refuse", refusal: { ...refuse("E_LINK_UNUSABLE", problem, "environment"), retryable: false } };
     }
-    const targetPath = binaryPath(paths, attempt.targetVersion);
-    if (selection.path !== targetPath) return { previousPath: selection.path, targetPath, alreadySelected: false };
-    const installed = await installedDigest(fs, targetPath, signal);
-    if (installed?.sha256 !== attempt.artifact.sha256) {
-      return refuse(
-        "E_VERSION_SELECTED",
-        `version ${attempt.targetVersion} is selected with other bytes: a binary in use is never replaced`,
-        "policy",
-        "targetVersion",
-      );
+    const targetPath = binaryPath(paths, targetVersion);
+    if (path !== targetPath) return { previousPath: path, targetPath, alreadySelected: false };
+    if ((await installedDigest(fs, targetPath, signal))?.sha256 !== artifact.sha256) {
+      const message = `version ${targetVersion} is selected with different bytes: a binary in use is never replaced`;
+      return refuseForGood("E_VERSION_SELECTED", message, "targetVersion");
     }
-    if (agentVersion === attempt.targetVersion) return { previousPath: targetPath, targetPath, alreadySelected: true };
-    const running = agentVersion === undefined ? targetPath : binaryPath(paths, agentVersion);
+    if (agentVersion === targetVersion) return { previousPath: targetPath, targetPath, alreadySelected: true };
+    // The link was changed under a running agent. Upgrade as usual, and roll back to that agent if it is installed.
+    const running = binaryPath(paths, agentVersion ?? targetVersion);
     const isInstalled = (await fs.stat(running))?.kind === "file";
     return { previousPath: isInstalled ? running : targetPath, targetPath, alreadySelected: false };
   }
+}
 
-  async #answer(attemptId: string): Promise<UpdaterResponse> {
-    const { interpreter } = this.#options;
-    const outcome: AttemptOutcome | undefined = interpreter.record.history.find((one) => one.attemptId === attemptId);
-    if (outcome !== undefined && !isActive(interpreter.record)) return { ok: true, state: await this.state(), outcome };
-    return {
-      ok: false,
-      error: refuse("E_STOPPING", `attempt ${attemptId} goes on; ask for the status`, "environment"),
-    };
+export type AdmissionFacts =
+  & Pick<UpgradeServiceOptions, "deviceId" | "arch" | "schemes">
+  & Pick<Availability, "stopping" | "systemUpgradeActive" | "reserveComplete">;
+
+type Admission =
+  | { readonly kind: "admit" }
+  /** The attempt is running: wait for its outcome. */
+  | { readonly kind: "attach" }
+  /** The attempt has already run, and never runs again. */
+  | { readonly kind: "answer"; readonly outcome: AttemptOutcome }
+  | Refused;
+
+/** Decides whether an attempt may start. Pure. Permanent refusals come before temporary ones. */
+export function admit(
+  record: UpdaterRecord,
+  attempt: AgentUpgradeAttempt,
+  digest: string,
+  facts: AdmissionFacts,
+): Admission {
+  const { attemptId, deviceId, arch, artifact: { url } } = attempt;
+  const { transaction } = record;
+  const outcome = outcomeOf(record, attemptId);
+  const knownDigest = transaction?.attempt.attemptId === attemptId ? transaction.digest : outcome?.attemptDigest;
+  if (knownDigest === digest) return outcome === undefined ? { kind: "attach" } : { kind: "answer", outcome };
+  if (knownDigest !== undefined) return uuidReused(attemptId);
+  if (deviceId !== facts.deviceId) return wrongDevice(deviceId, facts.deviceId);
+  if (arch !== facts.arch) {
+    return refuseForGood("E_WRONG_ARCH", `the attempt is for ${arch}, but this device is ${facts.arch}`, "arch");
   }
+  const scheme = url.slice(0, url.indexOf(":"));
+  if (!facts.schemes.includes(scheme)) {
+    const message = `this updater fetches ${facts.schemes.join(", ")}, not ${scheme}`;
+    return refuseForGood("E_UNSUPPORTED_SCHEME", message, "artifact.url");
+  }
+  const availability = { ...facts, quarantined: isQuarantined(record), agentUpgradeActive: isActive(record) };
+  return refuseIfUnavailable(availability, "journal") ?? { kind: "admit" };
+}
+
+/** How an attempt ended, or undefined if it is unknown or still running. */
+function outcomeOf(record: UpdaterRecord, attemptId: string): AttemptOutcome | undefined {
+  if (isActive(record) && record.transaction?.attempt.attemptId === attemptId) return undefined;
+  return record.history.find((outcome) => outcome.attemptId === attemptId);
+}
+
+/** The part of the updater's state that comes from the journal. */
+export function updaterStateOf(
+  record: UpdaterRecord,
+  updater: Pick<UpdaterState, "updaterVersion" | "capabilities"> & Pick<UpgradeServiceOptions, "journalUnit">,
+): UpdaterState {
+  const now = record.transaction;
+  return {
+    updaterVersion: updater.updaterVersion,
+    capabilities: updater.capabilities,
+    busy: isActive(record),
+    quarantined: isQuarantined(record),
+    transaction: now && {
+      phase: now.phase,
+      attemptId: now.attempt.attemptId,
+      attemptDigest: now.digest,
+      targetVersion: now.attempt.targetVersion,
+      targetPath: now.targetPath,
+      previousPath: now.previousPath,
+      status: statusOf(now, updater.journalUnit),
+    },
+  };
 }

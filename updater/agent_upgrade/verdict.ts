@@ -1,31 +1,77 @@
 /**
- * What the end of a job says: about the binary, about its surroundings, or nothing (DESIGN 5, Verdicts; the table of
- * systemd's answers is in `docs/operations.md`).
+ * Turns the result of a start or stop job into an event: a verdict on the binary, on its environment, or on neither. A
+ * failure carries a post-mortem small enough for the journal.
  *
  * @module
  */
+import type { PostMortem } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import { bounded } from "../../contracts/formats.ts";
+import {
+  DETAIL_MAX_CHARS,
+  POST_MORTEM_LINE_MAX_CHARS,
+  POST_MORTEM_LINES_MAX,
+  POST_MORTEM_MAX_BYTES,
+  SHORT_TEXT_MAX_CHARS,
+  STATUS_TEXT_MAX_CHARS,
+} from "../../contracts/limits.ts";
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, readinessStepOf } from "../../contracts/readiness.ts";
+import { withLastLines } from "../machine/record_store.ts";
+import type { Failure } from "./journal.ts";
 import type { StartOutcome, StopOutcome } from "./ports.ts";
-import type { EventBody } from "./event.ts";
-import { boundedPostMortem } from "./post_mortem.ts";
-import type { Finding } from "./record.ts";
+import type { AgentEvent } from "./transitions.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;
 
-/** Whether a failed start was the surroundings' doing: exit 75, a kill for want of memory, or a timeout while waiting. */
+export function judgeStop(outcome: StopOutcome): AgentEvent {
+  switch (outcome.kind) {
+    case "stopped":
+      return { kind: "ServiceStopped" };
+    case "not-stopped":
+      return { kind: "StopFailed", error: outcome.message };
+    case "no-verdict":
+      return { kind: "JobInconclusive", error: outcome.message };
+  }
+}
+
+export function judgeStart(outcome: StartOutcome, unit: string): AgentEvent {
+  switch (outcome.kind) {
+    case "ready":
+      return defined({ kind: "ServiceStarted", invocationId: outcome.invocationId });
+    case "no-verdict":
+      return { kind: "JobInconclusive", error: `the start was inconclusive (${outcome.why}): ${outcome.message}` };
+    case "failed":
+      return { kind: "StartFailed", failure: failureOf(outcome, unit) };
+  }
+}
+
+function failureOf(outcome: Failed, unit: string): Failure {
+  const { reason, error } = describe(outcome);
+  const { result, durationMs, exitCode, signal, statusText, invocationId } = outcome;
+  const lastLines = [...outcome.lastLines];
+  const postMortem = boundedPostMortem(
+    defined({ stage: "start", result, unit, durationMs, lastLines, exitCode, signal, statusText, invocationId }),
+  );
+  return isEnvironment(outcome)
+    ? { reason: "EnvironmentUnavailable", failureClass: "environment", error, postMortem }
+    : { reason, failureClass: "version", error, postMortem };
+}
+
+/**
+ * Whether any binary would have failed: exit 75, no memory or resources, or a timeout while waiting for the outside.
+ */
 function isEnvironment({ result, exitCode, signal, statusText = "" }: Failed): boolean {
   if (result === "exit-code") return exitCode === EXIT_ENVIRONMENT;
-  // No program sends it to itself, and kills at a time limit are timeouts: where nobody counts memory, as on a Raspberry Pi,
-  // this is all that is told of a kill for want of it.
+  // No program sends itself SIGKILL, and a kill at the time limit is reported as a timeout. Without memory accounting,
+  // as on a Raspberry Pi, this is the only sign of the OOM killer.
   if (result === "signal") return signal === "SIGKILL";
-  // A machine without memory, or without what systemd needs to start a process, would fail any binary.
   if (result === "oom-kill" || result === "resources") return true;
   if (result !== "timeout") return false;
   const step = readinessStepOf(statusText);
   return step !== undefined && ENVIRONMENT_STEPS.has(step);
 }
 
-function describe({ result, exitCode, signal, statusText }: Failed): { reason: string; error: string } {
+function describe({ result, exitCode, signal, statusText }: Failed): Pick<Failure, "reason" | "error"> {
   const last = statusText === undefined || statusText === "" ? "" : `, last status: ${statusText}`;
   switch (result) {
     case "protocol":
@@ -39,76 +85,39 @@ function describe({ result, exitCode, signal, statusText }: Failed): { reason: s
     case "core-dump":
       return {
         reason: "KilledBeforeReady",
-        error: `the agent ended by ${signal ?? "a signal"} before it was ready${last}`,
+        error: `the agent was killed by ${signal ?? "a signal"} before it was ready${last}`,
       };
     case "timeout":
       return { reason: "NeverReady", error: `the agent was not ready in time${last}` };
     case "oom-kill":
-      return { reason: "OutOfMemory", error: `the agent was killed for want of memory before it was ready${last}` };
+      return { reason: "OutOfMemory", error: `the agent ran out of memory before it was ready${last}` };
     case "resources":
-      return { reason: "ResourcesExhausted", error: "the agent could not be started: the system lacks resources" };
+      return { reason: "ResourcesExhausted", error: "the agent could not be started: out of system resources" };
     case "watchdog":
       return { reason: "WatchdogExpired", error: `the agent stopped answering the watchdog${last}` };
   }
 }
 
 /**
- * The event of a start's end.
- *
- * @param outcome How it ended
- * @param unit Name of the unit, for the post-mortem
+ * Truncates each field to its limit, then drops the oldest lines until the whole fits {@link POST_MORTEM_MAX_BYTES}.
  */
-export function judgeStart(outcome: StartOutcome, unit: string): EventBody {
-  switch (outcome.kind) {
-    case "ready":
-      return {
-        kind: "ServiceStarted",
-        ...(outcome.invocationId === undefined ? {} : { invocationId: outcome.invocationId }),
-      };
-    case "no-verdict":
-      return {
-        kind: "JobInconclusive",
-        error: `the start said nothing about the agent (${outcome.why}): ${outcome.message}`,
-      };
-    case "failed":
-      return { kind: "StartFailed", finding: findingOf(outcome, unit) };
-  }
+export function boundedPostMortem(found: PostMortem): PostMortem {
+  const { lastLines = [], statusText, failedCheck, signal, unit, invocationId, ...rest } = found;
+  const base: PostMortem = defined({
+    ...rest,
+    result: clean(found.result),
+    signal: signal && clean(signal),
+    unit: unit && clean(unit),
+    invocationId: invocationId && clean(invocationId),
+    statusText: statusText && clean(statusText, STATUS_TEXT_MAX_CHARS),
+    failedCheck: failedCheck && { name: clean(failedCheck.name), reason: clean(failedCheck.reason, DETAIL_MAX_CHARS) },
+  });
+  const lines = lastLines.slice(-POST_MORTEM_LINES_MAX).map((line) => clean(line, POST_MORTEM_LINE_MAX_CHARS));
+  return withLastLines(base, lines, POST_MORTEM_MAX_BYTES);
 }
 
-function findingOf(outcome: Failed, unit: string): Finding {
-  const { reason, error } = describe(outcome);
-  const environment = isEnvironment(outcome);
-  const { kind: _kind, lastLines, durationMs, result, exitCode, signal, statusText, invocationId } = outcome;
-  return {
-    reason: environment ? "EnvironmentUnavailable" : reason,
-    failureClass: environment ? "environment" : "version",
-    error,
-    postMortem: boundedPostMortem({
-      stage: "start",
-      result,
-      unit,
-      durationMs,
-      lastLines: [...lastLines],
-      ...(exitCode === undefined ? {} : { exitCode }),
-      ...(signal === undefined ? {} : { signal }),
-      ...(statusText === undefined ? {} : { statusText }),
-      ...(invocationId === undefined ? {} : { invocationId }),
-    }),
-  };
-}
-
-/**
- * The event of a stop's end.
- *
- * @param outcome How it ended
- */
-export function judgeStop(outcome: StopOutcome): EventBody {
-  switch (outcome.kind) {
-    case "stopped":
-      return { kind: "ServiceStopped" };
-    case "not-stopped":
-      return { kind: "StopFailed", error: outcome.message };
-    case "no-verdict":
-      return { kind: "JobInconclusive", error: outcome.message };
-  }
+/** Control characters cost six bytes each in JSON and can move a terminal's cursor. */
+function clean(text: string, maxChars: number = SHORT_TEXT_MAX_CHARS): string {
+  // deno-lint-ignore no-control-regex -- control characters are what is replaced
+  return bounded(text.replaceAll(/[\u0000-\u001f\u007f]/g, " ").toWellFormed(), maxChars);
 }

@@ -1,7 +1,14 @@
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { type PostMortem, postMortem } from "../../contracts/agent_upgrade.ts";
+import {
+  POST_MORTEM_LINE_MAX_CHARS,
+  POST_MORTEM_LINES_MAX,
+  POST_MORTEM_MAX_BYTES,
+  STATUS_TEXT_MAX_CHARS,
+} from "../../contracts/limits.ts";
 import { EXIT_ENVIRONMENT, formatReadinessStatus } from "../../contracts/readiness.ts";
 import type { StartOutcome } from "./ports.ts";
-import { judgeStart, judgeStop } from "./verdict.ts";
+import { boundedPostMortem, judgeStart, judgeStop } from "./verdict.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;
 
@@ -11,7 +18,7 @@ function failed(overrides: Partial<Failed>): Failed {
 
 function classOf(outcome: StartOutcome): string {
   const event = judgeStart(outcome, "fleet-agent.service");
-  return event.kind === "StartFailed" ? `${event.finding.failureClass} ${event.finding.reason}` : event.kind;
+  return event.kind === "StartFailed" ? `${event.failure.failureClass} ${event.failure.reason}` : event.kind;
 }
 
 Deno.test("judgeStart() blames the binary for every end that is its own doing", () => {
@@ -57,8 +64,8 @@ Deno.test("judgeStart() keeps what the candidate left behind", () => {
     "fleet-agent.service",
   );
   if (event.kind !== "StartFailed") throw new TypeError(event.kind);
-  assertStringIncludes(event.finding.error, "[podman] no socket");
-  assertEquals(event.finding.postMortem, {
+  assertStringIncludes(event.failure.error, "[podman] no socket");
+  assertEquals(event.failure.postMortem, {
     stage: "start",
     result: "exit-code",
     exitCode: 3,
@@ -74,4 +81,46 @@ Deno.test("judgeStop() has one event for each end", () => {
   assertEquals(judgeStop({ kind: "stopped" }).kind, "ServiceStopped");
   assertEquals(judgeStop({ kind: "not-stopped", message: "a process is left" }).kind, "StopFailed");
   assertEquals(judgeStop({ kind: "no-verdict", message: "no bus" }).kind, "JobInconclusive");
+});
+
+function found(overrides: Partial<PostMortem>): PostMortem {
+  return { stage: "start", result: "exit-code", ...overrides };
+}
+
+Deno.test("boundedPostMortem() keeps what fits as it is", () => {
+  const small = found({ exitCode: 1, statusText: "[nats] waits", lastLines: ["a line"], durationMs: 5 });
+  assertEquals(boundedPostMortem(small), small);
+});
+
+Deno.test("boundedPostMortem() keeps the newest lines, at the limit, one below and one above", () => {
+  for (const count of [POST_MORTEM_LINES_MAX - 1, POST_MORTEM_LINES_MAX, POST_MORTEM_LINES_MAX + 1]) {
+    const lastLines = Array.from({ length: count }, (_, index) => `line ${index}`);
+    assertEquals(boundedPostMortem(found({ lastLines })).lastLines, lastLines.slice(-POST_MORTEM_LINES_MAX));
+  }
+});
+
+Deno.test("boundedPostMortem() cuts a line and a status at their limits", () => {
+  for (const extra of [-1, 0, 1]) {
+    const line = "x".repeat(POST_MORTEM_LINE_MAX_CHARS + extra);
+    const kept = boundedPostMortem(found({ lastLines: [line] })).lastLines?.[0] ?? "";
+    assertEquals(kept.length, Math.min(line.length, POST_MORTEM_LINE_MAX_CHARS));
+    assertEquals(kept === line, extra <= 0);
+    const statusText = "y".repeat(STATUS_TEXT_MAX_CHARS + extra);
+    assertEquals(boundedPostMortem(found({ statusText })).statusText === statusText, extra <= 0);
+  }
+});
+
+Deno.test("boundedPostMortem() is a legal document of at most 8 KiB, whatever was printed", () => {
+  const hostile = "\u0000\u001b[2J\ud800€".repeat(400);
+  const result = boundedPostMortem(found({
+    result: hostile,
+    signal: hostile,
+    unit: hostile,
+    invocationId: hostile,
+    statusText: hostile,
+    failedCheck: { name: hostile, reason: hostile },
+    lastLines: Array.from({ length: 100 }, () => hostile),
+  }));
+  assertEquals(postMortem(result, ""), result);
+  assert(new TextEncoder().encode(JSON.stringify(result)).byteLength <= POST_MORTEM_MAX_BYTES);
 });

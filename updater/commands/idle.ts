@@ -1,48 +1,37 @@
 /**
- * `fleet-updater idle`: whether nothing is under way, so that device setup may replace the updater (`Fleet agent
- * upgrades`, Bootstrap). Asks the live updater; without one the journal decides, which is only read.
+ * `fleet-updater idle`: whether `install.sh` may replace the updater. Asks the running updater, or reads the journal
+ * and the ledger if there is none. `install.sh` acts on the exit code.
  *
  * @module
  */
-import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
-import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { isActive, isRepeated, publicPhase } from "../agent_upgrade/record.ts";
-import { JournalStore } from "../agent_upgrade/journal_store.ts";
+import { isActive, isQuarantined, isRetrying, JournalStore, statusOf } from "../agent_upgrade/journal.ts";
 import { currentBootId } from "../services/processes.ts";
-import { isUpgrading } from "../system_upgrade/ledger.ts";
-import { LedgerStore } from "../system_upgrade/ledger_store.ts";
-import { askState } from "./ask.ts";
+import { askState, ifRunning } from "../socket/client.ts";
+import { isUpgrading, LedgerStore } from "../system_upgrade/ledger.ts";
 import { EXIT_QUARANTINED } from "./status.ts";
 
-/** Exit code of `idle` while an upgrade is under way. */
+/** Exit code of `idle` while an upgrade is in progress. */
 export const EXIT_ACTIVE = 4;
 
-/** What is under way. */
 interface Activity {
   readonly active: boolean;
   readonly quarantined: boolean;
-  /** Target and phase of the last upgrade, and what it waits for. */
-  readonly upgrade?: { readonly targetVersion: string; readonly phase: UpgradePhase; readonly detail?: string };
-  /** Whether it is a system upgrade that is under way. */
+  /** The current or last agent upgrade. */
+  readonly upgrade?: AgentUpgradeStatus | undefined;
+  /** Whether a system upgrade is in progress. */
   readonly system?: boolean;
 }
 
 /**
- * Says whether an upgrade is under way.
- *
- * @param paths The managed paths
- * @param fs The file system
- * @param print Takes one line
- * @param signal Ends the question
- * @param bootId The boot. Default the kernel's
- * @returns 0 when none is, {@link EXIT_QUARANTINED} while the device waits for repair, or a rollback is tried again and again
- * and may never end by itself; {@link EXIT_ACTIVE} during any other upgrade, and the code for a wrong configuration when the
- * journal cannot be trusted
+ * Prints one line and returns the exit code: 0 if idle, {@link EXIT_QUARANTINED} if the device needs repair or keeps
+ * retrying a rollback, {@link EXIT_ACTIVE} during any other upgrade, and 78 if the journal is corrupt.
  */
 export async function idleCommand(
   paths: ManagedPaths,
@@ -61,47 +50,26 @@ export async function idleCommand(
   }
   const { active, quarantined, system = false, upgrade } = activity;
   const which = upgrade === undefined ? "" : ` to ${upgrade.targetVersion} (${upgrade.phase})`;
-  const repeated = upgrade !== undefined && upgrade.phase === "rolling-back" && isRepeated(upgrade);
-  if (quarantined) print(`quarantined: the upgrade${which} waits for fleet-updater repair`);
-  else if (repeated) {
-    print(printable(`waiting: the upgrade${which} brings no agent back yet, and tries again: ${upgrade.detail}`));
+  const retrying = upgrade !== undefined && upgrade.phase === "rolling-back" && isRetrying(upgrade);
+  if (quarantined) print(`quarantined: the upgrade${which} needs fleet-updater repair`);
+  else if (retrying) {
+    print(printable(`waiting: the upgrade${which} is still trying to restore the previous agent: ${upgrade.detail}`));
   } else if (system) print("busy: a system upgrade is under way");
   else if (active) print(`busy: an upgrade${which} is under way`);
   else print(upgrade === undefined ? "idle: no upgrade yet" : `idle: the upgrade${which} is over`);
-  return quarantined || repeated ? EXIT_QUARANTINED : active ? EXIT_ACTIVE : EXIT_CODES.ok;
+  return quarantined || retrying ? EXIT_QUARANTINED : active ? EXIT_ACTIVE : EXIT_CODES.ok;
 }
 
 async function liveActivity(paths: ManagedPaths, signal: AbortSignal): Promise<Activity | null> {
-  try {
-    const { busy, quarantined, transaction, systemUpgrade } = await askState(paths.updaterSocket, signal);
-    const system = systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase);
-    if (transaction === null) return { active: busy, quarantined, system };
-    const { status, targetVersion } = transaction;
-    return {
-      active: busy || !isTerminalPhase(status.phase),
-      quarantined,
-      system,
-      upgrade: { ...status, targetVersion },
-    };
-  } catch (error) {
-    if (isFleetError(error, "E_SOCKET_UNREACHABLE")) return null;
-    throw error;
-  }
-}
-
-/**
- * Whether packages may be changed now. No upgrade outlives its boot: after one, only an updater that starts can write down how
- * it ended, and device setup may be what it needs for that. A ledger that cannot be trusted keeps nobody from setting the
- * device up either: its upgrades are off until it is renewed.
- */
-async function isSystemUpgrading(paths: ManagedPaths, fs: FileSystem, bootId: string | undefined): Promise<boolean> {
-  try {
-    const ledger = await LedgerStore.read(fs, paths);
-    return isUpgrading(ledger) && (bootId === undefined || ledger.run?.bootId === bootId);
-  } catch (error) {
-    if (isFleetError(error, "E_LEDGER_CORRUPT")) return false;
-    throw error;
-  }
+  const state = await ifRunning(askState(paths.updaterSocket, signal));
+  if (state === null) return null;
+  const { busy, quarantined, transaction, systemUpgrade } = state;
+  return {
+    active: busy || (transaction !== null && !isTerminalPhase(transaction.status.phase)),
+    quarantined,
+    upgrade: transaction?.status,
+    system: systemUpgrade !== undefined && !isTerminalSystemPhase(systemUpgrade.phase),
+  };
 }
 
 async function journaledActivity(
@@ -113,10 +81,19 @@ async function journaledActivity(
   if (await isSystemUpgrading(paths, fs, bootId)) return { active: true, quarantined: false, system: true };
   const { transaction } = record;
   if (transaction === null) return { active: false, quarantined: false };
-  const phase = publicPhase(transaction);
-  return {
-    active: isActive(record),
-    quarantined: phase === "rollback-failed",
-    upgrade: { ...transaction, targetVersion: transaction.attempt.targetVersion, phase },
-  };
+  return { active: isActive(record), quarantined: isQuarantined(record), upgrade: statusOf(transaction) };
+}
+
+/**
+ * A run from an earlier boot is over, even if no updater has recorded that yet; reinstalling may be what gets the
+ * updater running. A corrupt ledger does not block an install either, since it disables system upgrades.
+ */
+async function isSystemUpgrading(paths: ManagedPaths, fs: FileSystem, bootId: string | undefined): Promise<boolean> {
+  try {
+    const ledger = await LedgerStore.read(fs, paths);
+    return isUpgrading(ledger) && (bootId === undefined || ledger.run?.bootId === bootId);
+  } catch (error) {
+    if (isFleetError(error, "E_LEDGER_CORRUPT")) return false;
+    throw error;
+  }
 }

@@ -1,13 +1,15 @@
 /**
- * `fleet-updater serve`: the service. Order of its start: lock, journal, recovery of the link, sockets, READY; then the
- * rest of the recovery, while the agent can already ask for its transaction (`Fleet agent upgrades`, Recovery).
+ * `fleet-updater serve`: the service. It takes the lock, opens the journal, restores the link, opens the sockets and
+ * sends READY. The rest of recovery comes after that, because a starting agent asks the updater for its transaction.
  *
  * @module
  */
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
+import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { RESERVE_REFILL_INTERVAL_MS, UPDATER_SHUTDOWN_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { aborted, pause } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
@@ -16,28 +18,24 @@ import type { Logger } from "../../lib/log.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
-import { groupId, userIds } from "../accounts.ts";
-import { Interpreter } from "../agent_upgrade/interpreter.ts";
-import { JournalStore } from "../agent_upgrade/journal_store.ts";
+import { resolveAccounts } from "../accounts.ts";
+import { isActive, isQuarantined, JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import type { ManagedService } from "../agent_upgrade/ports.ts";
-import { isActive, type UpdaterRecord } from "../agent_upgrade/record.ts";
-import { selfTestProber } from "../agent_upgrade/self_test_prober.ts";
+import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
 import type { UpdaterConfig } from "../config.ts";
-import { AdmissionLock } from "../machine/admission_lock.ts";
-import { RepairService } from "../repair/repair_service.ts";
-import { serveRepairSocket } from "../repair/repair_socket.ts";
-import type { AgentUser } from "../services/agent_command.ts";
+import { Mutex } from "../machine/mutex.ts";
+import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
 import { currentBootId } from "../services/processes.ts";
 import { openProcessService } from "../services/supervisor/process_service.ts";
 import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts";
 import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
-import { aptContext, type OpenedSystemUpgrades, openSystemUpgrades } from "../system_upgrade/open_system_upgrades.ts";
+import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 
-/** What the service is started with. */
-export interface ServeCommand {
+interface ServeCommand {
   readonly paths: ManagedPaths;
   readonly config: UpdaterConfig;
   readonly log: Logger;
@@ -47,19 +45,17 @@ export interface ServeCommand {
 const UMASK = 0o022;
 const STATE_DIRECTORY_MODE = 0o700;
 const RUN_DIRECTORY_MODE = 0o755;
-/** Owner and group: whoever may connect may forward intents (seed, Trust boundary). */
+/** Owner and group only: anyone who can connect can request an upgrade. */
 const SOCKET_MODE = 0o660;
 
 /**
- * Serves until the signal aborts or the state of the disk is unknown.
+ * Serves until the signal aborts or a fatal error occurs, and returns the exit code.
  *
- * @param command Paths, configuration, log, signal
- * @returns the exit code
- * @throws {FleetError} `E_UPDATER_RUNNING`, or what keeps the service from starting
+ * @throws {FleetError} `E_UPDATER_RUNNING`, or whatever kept the service from starting or continuing
  */
 export async function serveCommand(command: ServeCommand): Promise<number> {
   const { paths, log } = command;
-  // Modes are given at creation; a stricter mask of the caller must not take bits from the binaries.
+  // Modes are set at creation, so a stricter inherited umask would make the binaries unusable for the agent.
   Deno.umask(UMASK);
   await osFileSystem.makeDirectory(paths.stateDirectory, STATE_DIRECTORY_MODE);
   await osFileSystem.makeDirectory(paths.runDirectory, RUN_DIRECTORY_MODE);
@@ -72,7 +68,7 @@ export async function serveCommand(command: ServeCommand): Promise<number> {
   }
   try {
     const opened = await openJournal(paths, log);
-    if (opened !== null) return await serve(command, opened.store, opened.record);
+    if (opened !== null) return await serve(command, await recoverUpdater(command, opened.store, opened.record));
     await leaveAgent(command);
     return EXIT_CODES.configuration;
   } catch (error) {
@@ -84,8 +80,8 @@ export async function serveCommand(command: ServeCommand): Promise<number> {
 }
 
 /**
- * An updater that cannot serve, or ends by a fault, may have stopped the agent, and its next start may fail as this one did.
- * What the link selects is started as at a boot: it says in NATS that it waits for the updater.
+ * A failing updater may have stopped the agent, and may fail again on its next start. Start whatever the link selects,
+ * so that the device can at least report that it is waiting for the updater.
  */
 async function leaveAgent({ config, log }: ServeCommand): Promise<void> {
   if (config.services.kind !== "systemd") return;
@@ -94,7 +90,7 @@ async function leaveAgent({ config, log }: ServeCommand): Promise<void> {
   await services.close();
 }
 
-/** A corrupt journal keeps the sockets closed: its state is not inferred from anything else. */
+/** Returns null if the journal is corrupt. The updater does not guess its state, so it cannot serve. */
 async function openJournal(
   paths: ManagedPaths,
   log: Logger,
@@ -104,211 +100,147 @@ async function openJournal(
   } catch (error) {
     if (!isFleetError(error, "E_JOURNAL_CORRUPT")) throw error;
     const next = "run `fleet-updater repair` as root; see docs/operations/repair.md, JournalCorrupt";
-    log.error("journal corrupt: the updater does not serve", { journal: paths.journal, error: errorText(error), next });
+    log.error("journal corrupt: the updater cannot start", { journal: paths.journal, error: errorText(error), next });
     return null;
   }
 }
 
-interface Accounts {
-  readonly user?: AgentUser;
-  readonly socketGid?: number;
-}
-
-async function accountsOf({ agentUser, socketGroup }: UpdaterConfig): Promise<Accounts> {
-  const user = agentUser === undefined
-    ? undefined
-    : { ...userIds(await Deno.readTextFile("/etc/passwd"), agentUser), name: agentUser };
-  const socketGid = socketGroup === undefined ? undefined : groupId(await Deno.readTextFile("/etc/group"), socketGroup);
-  return { ...(user === undefined ? {} : { user }), ...(socketGid === undefined ? {} : { socketGid }) };
-}
-
-async function serve(command: ServeCommand, store: JournalStore, record: UpdaterRecord): Promise<number> {
-  const { paths, config, log, signal } = command;
-  const { user, socketGid } = await accountsOf(config);
-  const { bounds = {} } = config;
-  const surroundings = user === undefined ? {} : { user };
-  const underSystemd = config.services.kind === "systemd";
-  const services = underSystemd
-    ? systemdService({ log, bounds })
-    : await openProcessService({ paths, fs: osFileSystem, log, bounds, ...surroundings });
-  const fetcher = artifactFetcher({
-    arch: Deno.build.arch,
-    bounds,
-    ...(config.tls?.caFile === undefined ? {} : { caFile: config.tls.caFile }),
-    ...config.oci,
-  });
-  const prober = selfTestProber({
-    configPath: paths.agentConfig,
-    ...surroundings,
-    ...(underSystemd ? { runner: transientRunner() } : {}),
-    ...(bounds.probeTimeoutMs === undefined ? {} : { timeoutMs: bounds.probeTimeoutMs }),
-  });
-  const bootId = thisBootId();
-  const failed = Promise.withResolvers<unknown>();
-  const context = {
-    fs: osFileSystem,
-    paths,
-    fetcher,
-    prober,
-    services,
-    clock: systemClock,
-    log,
-    ...(bootId === undefined ? {} : { bootId }),
-    ...(bounds.rollbackRetryMinMs === undefined ? {} : { retryMinMs: bounds.rollbackRetryMinMs }),
-    ...(bounds.rollbackRetryMaxMs === undefined ? {} : { retryMaxMs: bounds.rollbackRetryMaxMs }),
-  };
-  const interpreter = new Interpreter({ record, store, context, onFatal: failed.resolve });
-  if (underSystemd && record.transaction?.phase === "preparing") {
-    await endTransientUnit(systemTool(systemClock), PROBE_UNIT);
-  }
-  // Before the first attempt can come: without its reserve the journal admits none.
-  if (!isActive(record)) await store.refillReserve();
-  const proceed = await interpreter.recover();
-  const lock = new AdmissionLock();
-  const system = await openSystemUpgrades({
-    fs: osFileSystem,
-    paths,
-    clock: systemClock,
-    log,
-    deviceId: config.deviceId,
-    lock,
-    agentSide: () => ({
-      active: isActive(interpreter.record),
-      quarantined: interpreter.record.transaction?.phase === "rollback-failed",
-    }),
-    stopping: () => interpreter.stopping,
-    onFatal: failed.resolve,
-    context: await aptContext({ underSystemd, fs: osFileSystem, paths, clock: systemClock, log, bounds }),
-    boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
-  });
-  const upgrades = new UpgradeService({
-    interpreter,
-    journal: store,
-    fs: osFileSystem,
-    paths,
-    log,
-    deviceId: config.deviceId,
-    arch: Deno.build.arch,
-    schemes: fetcher.schemes,
-    updaterVersion: BUILD_VERSION,
-    lock,
-    systemUpgrades: system.upgrades,
-    ...(services.journalUnit === undefined ? {} : { journalUnit: services.journalUnit }),
-    ...(bootId === undefined ? {} : { bootId }),
-  });
-  return await serveSockets({
-    ...command,
-    interpreter,
-    services,
-    store,
-    upgrades,
-    system,
-    proceed,
-    socketGid,
-    failed: failed.promise,
-    signal,
-  });
-}
-
-interface Serving extends ServeCommand {
-  readonly interpreter: Interpreter;
-  readonly services: ManagedService;
+interface Updater {
+  readonly machine: AgentUpgradeMachine;
   readonly store: JournalStore;
+  readonly services: ManagedService;
   readonly upgrades: UpgradeService;
-  readonly system: OpenedSystemUpgrades;
+  readonly systemUpgrades: SystemUpgrades;
+  /** Starts the part of an agent upgrade's recovery that comes after READY. */
   readonly proceed: () => void;
   readonly socketGid: number | undefined;
-  /** Resolves when the process must end to recover from its journal. */
+  /** Resolves with an error when the process must exit and recover from disk. */
   readonly failed: Promise<unknown>;
 }
 
-async function serveSockets(serving: Serving): Promise<number> {
-  const { paths, config, log, signal, interpreter, services, upgrades, system, proceed, socketGid, failed } = serving;
+/** Wires both machines to the real adapters and runs the part of recovery that comes before READY. */
+async function recoverUpdater(
+  { paths, config, log }: ServeCommand,
+  store: JournalStore,
+  record: UpdaterRecord,
+): Promise<Updater> {
+  const { deviceId, bounds = {} } = config;
+  const { arch } = Deno.build;
+  const { user, socketGid } = await resolveAccounts(config);
+  const underSystemd = config.services.kind === "systemd";
+  const bootId = thisBootId();
+  const common = { fs: osFileSystem, clock: systemClock, paths, log, bounds };
+  const { promise: failed, resolve: onFatal } = Promise.withResolvers<unknown>();
+
+  const services = underSystemd
+    ? systemdService({ log, bounds })
+    : await openProcessService(defined({ ...common, user }));
+  const fetcher = artifactFetcher({ arch, bounds, ...config.tls, ...config.oci });
+  const prober = selfTestProber(defined({
+    configPath: paths.agentConfig,
+    user,
+    runner: underSystemd ? transientRunner() : undefined,
+    timeoutMs: bounds.probeTimeoutMs,
+  }));
+  const context = { ...common, fetcher, prober, services, bootId };
+  const machine = new AgentUpgradeMachine({ record, store, context, onFatal });
+  if (underSystemd && record.transaction?.phase === "preparing") {
+    await endTransientUnit(systemTool(systemClock), PROBE_UNIT);
+  }
+  // No attempt is admitted without the reserve, so fill it before the socket opens.
+  if (!isActive(record)) await store.refillReserve();
+  const proceed = await machine.recover();
+
+  const lock = new Mutex();
+  const systemUpgrades = await openSystemUpgrades({
+    ...common,
+    deviceId,
+    lock,
+    onFatal,
+    agentSide: () => ({ active: isActive(machine.record), quarantined: isQuarantined(machine.record) }),
+    context: underSystemd ? await aptContext(common) : null,
+    boot: bootId === undefined ? null : { bootId, kernel: Deno.osRelease() },
+  });
+  const upgrades = new UpgradeService({
+    ...common,
+    machine,
+    journal: store,
+    lock,
+    systemUpgrades,
+    deviceId,
+    arch,
+    bootId,
+    schemes: fetcher.schemes,
+    updaterVersion: BUILD_VERSION,
+    journalUnit: services.journalUnit,
+  });
+  return { machine, store, services, upgrades, systemUpgrades, proceed, socketGid, failed };
+}
+
+async function serve({ paths, config, log, signal }: ServeCommand, updater: Updater): Promise<number> {
+  const { machine, services, upgrades, systemUpgrades } = updater;
   const closing = new AbortController();
   const socket = serveUpdaterSocket({
     path: paths.updaterSocket,
     mode: SOCKET_MODE,
+    gid: updater.socketGid,
+    handlers: upgrades,
+    bounds: { readTimeoutMs: config.bounds?.socketReadTimeoutMs },
     log,
     signal: closing.signal,
-    handlers: {
-      status: () => upgrades.state(),
-      upgrade: (attempt, document, ending, agentVersion) => upgrades.upgrade(attempt, document, ending, agentVersion),
-      systemUpgrade: (attempt, document) => upgrades.systemUpgrade(attempt, document),
-    },
-    ...(socketGid === undefined ? {} : { gid: socketGid }),
-    ...(config.bounds?.socketReadTimeoutMs === undefined
-      ? {}
-      : { bounds: { readTimeoutMs: config.bounds.socketReadTimeoutMs } }),
   });
-  const state = () => upgrades.state();
-  const repairs = new RepairService({ interpreter, services, fs: osFileSystem, paths, state });
+  const repairs = new RepairService({ machine, services, fs: osFileSystem, paths, state: () => upgrades.status() });
   const repairSocket = serveRepairSocket(paths.repairSocket, repairs, log, closing.signal);
   const notifier = notifierFromEnvironment();
-  await lookAtJournal(serving);
-  const { linkProblem } = await upgrades.state();
-  if (linkProblem !== undefined) log.error("no upgrade can begin until root corrects the link", { error: linkProblem });
+  await machine.checkJournal();
+  const { linkProblem } = await upgrades.status();
+  if (linkProblem !== undefined) log.error("upgrades are blocked until root fixes the link", { error: linkProblem });
   await notifier.notify({ ready: true, status: "serving" }, signal);
   log.info("updater ready", { version: BUILD_VERSION, deviceId: config.deviceId });
-  proceed();
-  system.proceed();
-  // A recovery brings the agent up by itself; a start beside it would only be stopped again.
-  if (!isActive(interpreter.record)) services.ensureRunning();
-  const refilling = refillReserve(serving, closing.signal);
-  const fatal = await Promise.race([failed, untilAborted(signal)]);
+
+  updater.proceed();
+  systemUpgrades.proceed();
+  // Recovery starts the agent itself, and would only stop one that was started here.
+  if (!isActive(machine.record)) services.ensureRunning();
+  const maintenance = maintainStores(updater, log, closing.signal);
+  const fatal = await Promise.race([updater.failed, aborted(signal)]);
+
   await notifier.notify({ stopping: true });
   closing.abort(signal.aborted ? signal.reason : fatal);
   await withDeadline(UPDATER_SHUTDOWN_MS, "stop the updater", async () => {
-    // The agent outlives the updater; what a job ends with from here on is no verdict.
-    const parts = [services.close(), interpreter.stop(), system.stop()];
-    await Promise.all([...parts, socket.finished, repairSocket.finished, refilling]);
+    // The agent keeps running. Jobs that end from here on are not verdicts.
+    const parts = [services.close(), machine.stop(), systemUpgrades.stop()];
+    await Promise.all([...parts, socket.finished, repairSocket.finished, maintenance]);
   }).catch((error) => log.warn("updater stopped late", { error: errorText(error) }));
   notifier.close();
   if (fatal === undefined) return EXIT_CODES.ok;
   throw fatal;
 }
 
-function untilAborted(signal: AbortSignal): Promise<undefined> {
-  return new Promise((resolve) => {
-    if (signal.aborted) return resolve(undefined);
-    signal.addEventListener("abort", () => resolve(undefined), { once: true });
-  });
-}
-
-/** The boot as the unit has it: in the unit's sandbox on a container the kernel may tell the host's. */
-function thisBootId(): string | undefined {
-  const told = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
-  return told === "" ? currentBootId() : kernelBootId(told);
-}
-
-/** Finds out whether the journal's disk has gone read-only, or takes writes again. */
-async function lookAtJournal({ store, interpreter, log }: Serving): Promise<void> {
-  if (store.problem === undefined) await store.look();
-  else {
-    await interpreter.rewrite().catch((error) => {
-      if (!isFleetError(error)) throw error;
-    });
-  }
-  const { problem } = store;
-  if (problem === undefined) log.state("journal", "the journal takes records", {}, "debug");
-  else log.state("journal", "no upgrade can begin until the journal takes records", { error: problem }, "error");
-}
-
-/** Fills the journal's reserve, at once and whenever a transaction on a full disk has used a part of it. */
-async function refillReserve(serving: Serving, signal: AbortSignal): Promise<void> {
-  const { store, interpreter, system, log } = serving;
+/** Between upgrades, checks that the journal is writable and refills the reserves that a full disk has used. */
+async function maintainStores(
+  { store, machine, systemUpgrades }: Updater,
+  log: Logger,
+  signal: AbortSignal,
+): Promise<void> {
   while (!signal.aborted) {
     try {
-      await system.refillReserve();
-      await interpreter.idle(signal);
-      await lookAtJournal(serving);
+      await systemUpgrades.refillReserve();
+      await machine.idle(signal);
+      await machine.checkJournal();
       if (!store.reserveComplete) {
         const complete = await store.refillReserve();
         log.state("reserve", complete ? "journal reserve complete" : "journal reserve incomplete: the disk is full");
       }
-      await systemClock.sleep(RESERVE_REFILL_INTERVAL_MS, signal);
     } catch (error) {
       if (!signal.aborted) log.state("reserve", "journal reserve not filled", { error: errorText(error) }, "warn");
-      if (!signal.aborted) await systemClock.sleep(RESERVE_REFILL_INTERVAL_MS, signal).catch(() => {});
     }
+    await pause(systemClock, RESERVE_REFILL_INTERVAL_MS, signal);
   }
+}
+
+/** Prefers the id that systemd passes in: inside a container, the unit's sandbox may see the host's boot id. */
+function thisBootId(): string | undefined {
+  const fromUnit = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
+  return fromUnit === "" ? currentBootId() : kernelBootId(fromUnit);
 }

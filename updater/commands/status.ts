@@ -1,30 +1,23 @@
 /**
- * `fleet-updater status`: the transaction for a person, or as JSON for a machine.
+ * `fleet-updater status`: the current or last upgrade, why it is in that state, and what to do next.
  *
  * @module
  */
+import type { AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
-import { printableJsonLine } from "../../lib/printable.ts";
+import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { askState } from "./ask.ts";
-import { renderState } from "./render_state.ts";
+import { isRetrying } from "../agent_upgrade/journal.ts";
+import type { RepairReport } from "../repair/repair_service.ts";
+import { askState } from "../socket/client.ts";
 
-/** How an answer is printed. */
 export type OutputFormat = "text" | "json";
 
 /** Exit code of `status`, `idle` and `repair` when root has something to repair, or may step in. */
 export const EXIT_QUARANTINED = 3;
 
-/**
- * Prints the updater's state.
- *
- * @param paths The managed paths
- * @param output How
- * @param print Takes the text
- * @param signal Ends the question
- * @returns the exit code
- */
 export async function statusCommand(
   paths: ManagedPaths,
   output: OutputFormat,
@@ -36,11 +29,132 @@ export async function statusCommand(
   return needsRoot(state) ? EXIT_QUARANTINED : EXIT_CODES.ok;
 }
 
-/**
- * Whether attempts of one kind or the other are refused until root repairs the device.
- *
- * @param state The updater's state
- */
+/** Whether upgrades of either kind are refused until root repairs the device. */
 export function needsRoot({ quarantined, ledgerProblem, linkProblem, journalProblem }: UpdaterState): boolean {
   return quarantined || [ledgerProblem, linkProblem, journalProblem].some((problem) => problem !== undefined);
+}
+
+export function renderState(state: UpdaterState): string {
+  return rendered(stateLines(state));
+}
+
+/** The state, plus what root needs to know to choose a binary. */
+export function renderReport(report: RepairReport): string {
+  const { selectedPath, binaries, moreBinaries, service, state } = report;
+  return rendered([
+    ...stateLines(state),
+    `selected   ${selectedPath ?? "no managed binary"}`,
+    `service    ${service.unit}: ${service.active}, ${service.restarts} restarts` +
+    (service.statusText === undefined ? "" : `, ${service.statusText}`),
+    "installed",
+    ...binaries.map(({ version, path, sizeBytes }) => `  ${version.padEnd(20)} ${sizeBytes} bytes  ${path}`),
+    ...(moreBinaries > 0 ? [`  and ${moreBinaries} more`] : []),
+  ]);
+}
+
+/** Escapes every line, so that text from an agent or candidate cannot control root's terminal. */
+function rendered(lines: readonly string[]): string {
+  return lines.map(printable).join("\n");
+}
+
+/** A labelled line, or none if there is no value. */
+function field(label: string, value: string | undefined): string[] {
+  return value === undefined ? [] : [`${label.padEnd(10)} ${value}`];
+}
+
+function stateLines(state: UpdaterState): string[] {
+  const { systemUpgrade, ledgerProblem, linkProblem, journalProblem } = state;
+  return [
+    `updater    ${state.updaterVersion} (${state.capabilities.join(", ")})`,
+    ...agentUpgradeLines(state),
+    ...field("link", linkProblem),
+    ...(journalProblem === undefined ? [] : [
+      `journal    ${journalProblem}`,
+      "next       fix the disk: the device refuses agent upgrades until then",
+    ]),
+    ...(systemUpgrade === undefined ? [] : systemUpgradeLines(systemUpgrade)),
+    ...(ledgerProblem === undefined ? [] : [
+      `ledger     ${ledgerProblem}`,
+      "next       stop the updater, run `fleet-updater repair --renew-ledger` as root, and start it again: " +
+      "the device refuses system upgrades until then",
+    ]),
+  ];
+}
+
+function agentUpgradeLines(state: UpdaterState): string[] {
+  const { transaction } = state;
+  if (transaction === null) return ["upgrade    none yet"];
+  const { status } = transaction;
+  return [
+    `upgrade    to ${transaction.targetVersion}: ${status.phase} since ${status.updatedAt}`,
+    `attempt    ${transaction.attemptId}`,
+    `previous   ${transaction.previousPath}`,
+    `target     ${transaction.targetPath}`,
+    ...failureLines(status),
+    ...(status.postMortem === undefined ? [] : postMortemLines(status.postMortem)),
+    "history",
+    ...status.transitions.map(({ at, phase, code }) => `  ${at}  ${phase}${code === undefined ? "" : ` (${code})`}`),
+    `next       ${nextStep(state)}`,
+  ];
+}
+
+function systemUpgradeLines(status: SystemUpgradeStatus): string[] {
+  const { phase, reason, failureClass, error, detail, failedCommand, journalUnit, summary } = status;
+  const ended = failedCommand?.timedOut === true ? "timed out" : failedCommand?.signal ??
+    (failedCommand?.exitCode === undefined ? "failed" : `exit code ${failedCommand.exitCode}`);
+  return [
+    `system     ${phase} since ${status.updatedAt}${reason === undefined ? "" : ` (${reason})`}`,
+    `run        ${status.runId}`,
+    ...(error === undefined ? [] : [`error      ${failureClass ?? "internal"}: ${error}`]),
+    ...field("detail", detail),
+    ...field("command", failedCommand && `${failedCommand.command}: ${ended}`),
+    ...(failedCommand?.lastLines ?? []).map((line) => `  | ${line}`),
+    ...field("packages", summary && packageCounts(summary)),
+    ...field("log", journalUnit && `journalctl -u ${journalUnit}`),
+  ];
+}
+
+function packageCounts(summary: SystemUpgradeSummary): string {
+  const { upgraded, installed, removed, kept } = summary;
+  const counts = Object.entries({ upgraded, installed, removed, kept }).flatMap(([what, group]) =>
+    group === undefined ? [] : [`${group.count} ${what}`]
+  );
+  return counts.length === 0 ? "not checked yet" : counts.join(", ");
+}
+
+function failureLines({ reason, failureClass, error, detail }: AgentUpgradeStatus): string[] {
+  return [
+    ...(reason === undefined ? [] : [`reason     ${reason} (${failureClass ?? "internal"}): ${error ?? ""}`]),
+    ...field("detail", detail),
+  ];
+}
+
+function postMortemLines(
+  { stage, result, exitCode, signal, statusText, failedCheck, lastLines = [] }: PostMortem,
+): string[] {
+  const how = exitCode !== undefined ? `, exit code ${exitCode}` : signal !== undefined ? `, ${signal}` : "";
+  return [
+    `candidate  failed at ${stage}: ${result}${how}`,
+    ...(statusText === undefined ? [] : [`  last status   ${statusText}`]),
+    ...(failedCheck === undefined ? [] : [`  failed check  ${failedCheck.name}: ${failedCheck.reason}`]),
+    ...lastLines.map((line) => `  | ${line}`),
+  ];
+}
+
+function nextStep({ quarantined, transaction }: UpdaterState): string {
+  if (transaction !== null && isRetrying(transaction.status)) {
+    return "wait for the next retry, or run `fleet-updater repair --select VERSION` as root to choose a binary";
+  }
+  if (quarantined) return "run `fleet-updater repair` as root: the device refuses every attempt until then";
+  switch (transaction?.status.phase) {
+    case undefined:
+    case "complete":
+      return "nothing";
+    case "failed":
+      return "nothing here: the previous agent is running; to try again, apply a new release or run `fleetctl release retry`";
+    case "rolling-back":
+      return "wait: the updater keeps restarting the previous agent until it is ready";
+    default:
+      return "wait";
+  }
 }

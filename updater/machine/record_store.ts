@@ -1,9 +1,9 @@
 /**
- * A record on disk: one checksummed document, replaced whole (DESIGN 5, Journal; docs/decisions/0004).
+ * A record on disk: one checksummed document, replaced atomically (docs/decisions/0004).
  *
- * A full disk must not stop what has begun, since its end has to be recorded. The store therefore keeps preallocated
- * slots beside the file: a slot is overwritten in place and renamed over the file, which needs no new block. One large
- * file that is deleted on demand would not do, because whoever fills the disk takes the freed blocks first.
+ * An upgrade must be able to record its end on a full disk, so the store keeps preallocated slots next to the file. A
+ * slot is overwritten in place and renamed over the file, which needs no new blocks. Deleting one large file on demand
+ * would not work: whatever is filling the disk would take the freed blocks first.
  *
  * @module
  */
@@ -17,9 +17,8 @@ import { removeStaleTemps, renameDurably, replaceFile, splitPath } from "../../l
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 
-/** What a record is, and where it stands. */
 export interface RecordFormat<T> {
-  /** What a person calls it. */
+  /** The record's name in messages. */
   readonly name: string;
   readonly path: string;
   readonly reserveDirectory: string;
@@ -36,7 +35,7 @@ function isOutOfSpace(error: unknown): boolean {
   return isFleetError(error, "E_FS_ENOSPC") || isFleetError(error, "E_FS_EDQUOT");
 }
 
-/** A record of one device. One process holds it at a time, under the updater's lock. */
+/** Only the process that holds the updater's lock may write to a store. */
 export class RecordStore<T> {
   readonly #fs: FileSystem;
   readonly #format: RecordFormat<T>;
@@ -51,66 +50,52 @@ export class RecordStore<T> {
   }
 
   /**
-   * Reads the record, removes what a crash left beside it, and counts the reserve. A disk that takes no writes keeps nobody
-   * from reading: {@link RecordStore.problem} then says so.
+   * Reads the record, cleans up after a crash and counts the reserve. Succeeds on an unwritable disk, and sets {@link
+   * problem}.
    *
-   * @param fs The file system
-   * @param format What the record is
-   * @throws {FleetError} `E_JOURNAL_CORRUPT` when there is a file that cannot be trusted; nothing is changed then
+   * @throws {FleetError} `E_JOURNAL_CORRUPT`, without changing anything
    */
   static async open<T>(fs: FileSystem, format: RecordFormat<T>): Promise<{ store: RecordStore<T>; record: T }> {
     const bytes = await readRecord(fs, format);
     const found = decodeRecord(bytes, format);
     const store = new RecordStore(fs, format, found.seq);
-    await store.#trying(() => store.#tidy(bytes !== null));
+    await store.#bestEffort(() => store.#cleanUp(bytes !== null));
     return { store, record: found.body };
   }
 
-  /**
-   * Reads the record and changes nothing: for looking at it while no updater runs.
-   *
-   * @param fs The file system
-   * @param format What the record is
-   * @throws {FleetError} `E_JOURNAL_CORRUPT`
-   */
+  /** Reads the record without writing. @throws {FleetError} `E_JOURNAL_CORRUPT` */
   static async read<T>(fs: FileSystem, format: RecordFormat<T>): Promise<T> {
     return decodeRecord(await readRecord(fs, format), format).body;
   }
 
-  /**
-   * Puts a record where a file stands that cannot be trusted: for repairs by root only.
-   *
-   * @param fs The file system
-   * @param format What the record is
-   * @param record The record
-   */
+  /** Replaces the file without reading it. For repairs only. */
   static async overwrite<T>(fs: FileSystem, format: RecordFormat<T>, record: T): Promise<void> {
     await new RecordStore(fs, format, 0).store(record);
   }
 
   /**
-   * Makes a record durable. When it returns, a crash at any later moment finds this record or a later one.
+   * Makes a record durable: after any later crash, the disk holds this record or a newer one.
    *
-   * @param record The record
-   * @param options `spare`: a full disk keeps the record before, instead of using the reserve. Default false
-   * @throws {FleetError} `E_FSYNC` (fatal) when it cannot be known what is on the disk; any other error leaves the
-   * previous record in place, as `E_JOURNAL_CORRUPT` does for a record that its own reader would refuse
+   * @param options `spare`: on a full disk, skip the write rather than use the reserve
+   * @throws {FleetError} `E_FSYNC` (fatal) if the disk's state is unknown. Any other error leaves the previous record
+   * in place, including `E_JOURNAL_CORRUPT` for a record that would not decode.
    */
   async store(record: T, { spare = false }: { readonly spare?: boolean } = {}): Promise<void> {
     const { path, schema, maxBytes } = this.#format;
     const bytes = encodeJournal({ schema, seq: this.#sequence + 1, body: record }, maxBytes);
-    // What could not be read again would take the updater from the device: the record before stays instead.
+    // A record that does not decode would keep the updater from ever starting again.
     decodeRecord(bytes, this.#format);
     try {
       const stored = await this.#write(path, bytes, spare);
       if (stored) this.#sequence++;
       this.#problem = undefined;
     } catch (error) {
-      throw this.#noted(error);
+      this.#setProblem(error);
+      throw error;
     }
   }
 
-  /** @returns whether the bytes are there; a full disk may keep those before */
+  /** Returns false if the write was skipped to spare the reserve. */
   async #write(path: string, bytes: Uint8Array, spare: boolean): Promise<boolean> {
     try {
       await replaceFile(this.#fs, path, bytes, { mode: FILE_MODE });
@@ -122,29 +107,29 @@ export class RecordStore<T> {
     return true;
   }
 
-  /** Why the disk took no write the last time; undefined once it has taken one, and on a disk that is only full. */
+  /** Why the last write failed. A full disk counts only once the reserve is used up. */
   get problem(): string | undefined {
     return this.#problem;
   }
 
-  /** Finds out, without a write, whether the disk has gone read-only; {@link RecordStore.problem} says it. */
-  async look(): Promise<void> {
-    await this.#trying(async () => {
+  /** Sets {@link problem} if the disk has gone read-only. Writes nothing. */
+  async checkWritable(): Promise<void> {
+    await this.#bestEffort(async () => {
       for (const path of [this.#format.path, ...this.#slots.slice(0, 1)]) {
         await (await this.#fs.openExisting(path))?.close();
       }
     });
   }
 
-  /** Whether every slot is there: without them no new attempt is admitted. */
+  /** New attempts are admitted only while every slot exists. */
   get reserveComplete(): boolean {
     return this.#slots.length === this.#format.reserveSlots;
   }
 
-  /** Makes missing slots. @returns whether the reserve is complete; a disk that takes no writes is no error here */
+  /** Recreates missing slots, as far as the disk allows, and returns whether the reserve is complete. */
   async refillReserve(): Promise<boolean> {
     const present = new Set(this.#slots);
-    await this.#trying(async () => {
+    await this.#bestEffort(async () => {
       for (const slot of this.#allSlots()) {
         if (present.has(slot)) continue;
         // Written, not truncated to size: only written blocks are allocated.
@@ -155,18 +140,17 @@ export class RecordStore<T> {
     return this.reserveComplete;
   }
 
-  /** Does what the disk may refuse to do, without harm. */
-  async #trying(work: () => Promise<void>): Promise<void> {
+  async #bestEffort(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
       if (!isFleetError(error)) throw error;
-      if (!isOutOfSpace(error)) this.#noted(error);
+      if (!isOutOfSpace(error)) this.#setProblem(error);
     }
   }
 
-  /** Keeps what is wrong with the disk, in the same words each time, though each write has a temporary file of its own. */
-  #noted(error: unknown): unknown {
+  /** Names the record rather than the temporary file, so that a repeated failure has the same text. */
+  #setProblem(error: unknown): void {
     const { name, path } = this.#format;
     let problem = errorText(error);
     for (let at = error; at instanceof Error; at = at.cause) {
@@ -174,16 +158,15 @@ export class RecordStore<T> {
       problem = errnoError(at.code.slice("E_FS_".length), `write the ${name} ${path}`).message;
     }
     this.#problem = problem;
-    return error;
   }
 
-  async #tidy(exists: boolean): Promise<void> {
+  async #cleanUp(exists: boolean): Promise<void> {
     const { path, reserveDirectory } = this.#format;
     const { directory } = splitPath(path);
     await this.#countSlots();
     await makeDirectoryDurably(this.#fs, directory, DIRECTORY_MODE);
     await makeDirectoryDurably(this.#fs, reserveDirectory, DIRECTORY_MODE);
-    // An updater that was killed right after a rename left a name in memory only: what is acted upon must be durable.
+    // If the last updater was killed between rename and sync, the record is not durable yet.
     if (exists) await syncDirectory(this.#fs, directory);
     await removeStaleTemps(this.#fs, directory);
     await removeStaleTemps(this.#fs, reserveDirectory);
@@ -223,7 +206,7 @@ export class RecordStore<T> {
     this.#slots = [];
     for (const slot of this.#allSlots()) {
       const info = await this.#fs.stat(slot);
-      // A slot of another size was being used when the power went: it is made anew.
+      // A slot of any other size was in use during a power cut and must be recreated.
       if (info?.kind === "file" && info.sizeBytes === this.#format.maxBytes) this.#slots.push(slot);
     }
   }
@@ -239,9 +222,22 @@ async function readRecord<T>(fs: FileSystem, { name, path, maxBytes }: RecordFor
     return await fs.readFile(path, maxBytes);
   } catch (error) {
     if (!isFleetError(error, "E_FS_TOO_LARGE")) throw error;
-    throw new FleetError(`Cannot trust the ${name} ${path}: it has more than ${maxBytes} bytes`, {
+    throw new FleetError(`Cannot trust the ${name} ${path}: it is larger than ${maxBytes} bytes`, {
       code: "E_JOURNAL_CORRUPT",
       cause: error,
     });
   }
+}
+
+/** Attaches as many of the newest output lines as fit in `maxBytes` of JSON, so that the report fits in a record. */
+export function withLastLines<Report extends { lastLines?: readonly string[] }>(
+  report: Report,
+  lines: readonly string[],
+  maxBytes: number,
+): Report {
+  for (let first = 0; first < lines.length; first++) {
+    const whole = { ...report, lastLines: lines.slice(first) };
+    if (new TextEncoder().encode(JSON.stringify(whole)).byteLength <= maxBytes) return whole;
+  }
+  return report;
 }

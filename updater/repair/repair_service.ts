@@ -1,33 +1,81 @@
 /**
- * Root's way out of `rollback-failed`, inside the live updater: select a binary, start it, and lift the quarantine only
- * after its READY (`Fleet agent upgrades`, Recovery; DESIGN 5, Repair). Root may as well step in while a switch or a rollback
- * does not come to its end.
+ * The root-only repair socket. It selects a binary and starts it, to get out of `rollback-failed` or of a switch that
+ * never finishes. The protocol is private: both ends are the same release.
  *
  * @module
  */
+import {
+  decodeBytes,
+  type Decoded,
+  type Decoder,
+  flag,
+  integer,
+  list,
+  object,
+  oneOf,
+  optional,
+} from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { absolutePath, bounded, detail, shortText, version } from "../../contracts/formats.ts";
+import { BINARIES_SHOWN_MAX, SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
-import type { UpdaterState } from "../../contracts/updater_protocol.ts";
-import { bounded } from "../../contracts/formats.ts";
+import {
+  UPDATER_PROTOCOL,
+  type UpdaterErrorCode,
+  type UpdaterRefusal,
+  updaterRefusal,
+  type UpdaterState,
+  updaterState,
+} from "../../contracts/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
-import { refuse } from "../agent_upgrade/admission.ts";
-import { isRepeated, publicPhase, type UpdaterRecord } from "../agent_upgrade/record.ts";
-import type { Interpreter } from "../agent_upgrade/interpreter.ts";
+import type { Logger } from "../../lib/log.ts";
+import { installedBinaries, selectedBinary } from "../agent_upgrade/binaries.ts";
+import { isRetrying, publicPhase, statusOf, type UpdaterRecord } from "../agent_upgrade/journal.ts";
+import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import type { ServiceManager } from "../agent_upgrade/ports.ts";
-import { selectedBinary } from "../agent_upgrade/selected_binary.ts";
-import { installedBinaries } from "./installed_binaries.ts";
-import type { RepairReport, RepairRequest, RepairResponse } from "./repair_protocol.ts";
+import { refuse } from "../machine/refusal.ts";
+import { type RequestServer, type ResponseDocument, serveRequests } from "../socket/request_server.ts";
 
-/** What the service works with. */
-export interface RepairServiceOptions {
-  readonly interpreter: Interpreter;
+export type RepairRequest = { readonly request: "show" } | { readonly request: "select"; readonly version: string };
+
+const repairRequest: Decoder<RepairRequest> = (value, path) => {
+  const { request } = object({ protocol: integer(1), request: oneOf(["show", "select"]) })(value, path);
+  return request === "show" ? { request } : { request, version: object({ version })(value, path).version };
+};
+
+const repairReport = object({
+  state: updaterState,
+  /** Absent if the link selects no managed binary; `state.linkProblem` says why. */
+  selectedPath: optional(absolutePath),
+  binaries: list(object({ version, path: absolutePath, sizeBytes: integer(0) }), BINARIES_SHOWN_MAX),
+  /** How many binaries the list omits. */
+  moreBinaries: integer(0),
+  service: object({ unit: shortText, active: shortText, restarts: integer(0), statusText: optional(detail) }),
+});
+
+export type RepairReport = Decoded<typeof repairReport>;
+
+export type RepairResponse =
+  | { readonly ok: true; readonly report: RepairReport }
+  | { readonly ok: false; readonly error: UpdaterRefusal };
+
+const success = object({ report: repairReport });
+const failure = object({ error: updaterRefusal });
+
+export const repairResponse: Decoder<RepairResponse> = (value, path) => {
+  const { ok } = object({ ok: flag })(value, path);
+  return ok ? { ok, ...success(value, path) } : { ok, ...failure(value, path) };
+};
+
+interface RepairServiceOptions {
+  readonly machine: AgentUpgradeMachine;
   readonly services: ServiceManager;
   readonly fs: LinkedFileSystem;
   readonly paths: ManagedPaths;
-  /** The updater's state, as its socket shows it. */
   readonly state: () => Promise<UpdaterState>;
 }
 
-/** Answers the requests of the repair socket. */
 export class RepairService {
   readonly #options: RepairServiceOptions;
   #repairing = false;
@@ -36,11 +84,6 @@ export class RepairService {
     this.#options = options;
   }
 
-  /**
-   * Answers one request.
-   *
-   * @param request The request
-   */
   async handle(request: RepairRequest): Promise<RepairResponse> {
     if (request.request === "show") return { ok: true, report: await this.#report() };
     if (this.#repairing) return refused("another repair is under way");
@@ -53,53 +96,82 @@ export class RepairService {
   }
 
   async #select(version: string): Promise<RepairResponse> {
-    const { interpreter, fs, paths } = this.#options;
+    const { machine, fs, paths } = this.#options;
     const path = binaryPath(paths, version);
     if ((await fs.stat(path))?.kind !== "file") {
-      return refused(`version ${version} is not installed: ${path} is not there`);
+      return refused(`version ${version} is not installed: ${path} does not exist`);
     }
-    if (!await interpreter.repair(path)) {
-      const { transaction } = interpreter.record;
-      const why = transaction === null ? "there was no upgrade yet" : `the last upgrade is ${publicPhase(transaction)}`;
-      return refused(`there is nothing to repair: ${why}, and the agent runs on`);
+    if (!await machine.repair(path)) {
+      const { transaction } = machine.record;
+      const why = transaction === null ? "no upgrade has run yet" : `the last upgrade is ${publicPhase(transaction)}`;
+      return refused(`there is nothing to repair: ${why}, and the agent was left running`);
     }
     const waiting = new AbortController();
-    // A binary that its surroundings keep from READY is tried again without end, and nobody waits for that.
-    await Promise.race([interpreter.settled(), interpreter.until(isTriedAgain, waiting.signal)]);
+    // During an outage the start is retried indefinitely, so answer at the first retry.
+    await Promise.race([machine.settled(), machine.until(isRetryingStart, waiting.signal)]);
     waiting.abort();
-    const { transaction } = interpreter.record;
+    const { transaction } = machine.record;
     if (transaction?.phase === "failed" && transaction.step === "none") {
       return { ok: true, report: await this.#report() };
     }
     const why = transaction?.detail ?? "the updater is stopping";
-    if (!isTriedAgain(interpreter.record)) return refused(`version ${version} did not start: ${why}`);
+    if (!isRetryingStart(machine.record)) return refused(`version ${version} did not start: ${why}`);
     return refused(
-      `version ${version} is not ready yet, and is tried again until it is or another is selected: ${why}`,
+      `version ${version} is not ready yet; retrying until it is, or until another is selected: ${why}`,
     );
   }
 
   async #report(): Promise<RepairReport> {
     const { services, fs, paths, state } = this.#options;
-    const service = await services.show();
-    const selection = await selectedBinary(fs, paths);
-    return {
+    const { active, restarts, statusText } = await services.show();
+    return defined({
       state: await state(),
-      ...("path" in selection ? { selectedPath: selection.path } : {}),
+      selectedPath: (await selectedBinary(fs, paths)).path,
       ...await installedBinaries(fs, paths),
-      service: {
-        unit: services.unit,
-        active: service.active,
-        restarts: service.restarts,
-        ...(service.statusText === undefined ? {} : { statusText: bounded(service.statusText) }),
-      },
-    };
+      service: defined({ unit: services.unit, active, restarts, statusText: statusText && bounded(statusText) }),
+    });
   }
 }
 
-function isTriedAgain({ transaction }: UpdaterRecord): boolean {
-  return transaction !== null && isRepeated({ ...transaction, phase: publicPhase(transaction) });
+function isRetryingStart({ transaction }: UpdaterRecord): boolean {
+  return transaction !== null && isRetrying(statusOf(transaction));
 }
 
 function refused(message: string): RepairResponse {
-  return { ok: false, error: refuse("E_REQUEST_INVALID", bounded(message), "internal") };
+  return { ok: false, error: refuse("E_REQUEST_INVALID", message, "internal") };
+}
+
+/** Owner only: anyone who can connect can choose the device's agent. */
+const SOCKET_MODE = 0o600;
+
+/** Creates the repair socket and serves it until the signal aborts. */
+export function serveRepairSocket(
+  path: string,
+  service: RepairService,
+  log: Logger,
+  signal: AbortSignal,
+): RequestServer {
+  return serveRequests({
+    path,
+    mode: SOCKET_MODE,
+    log,
+    signal,
+    refuse: refusal,
+    answer: async (bytes) => {
+      try {
+        return document(await service.handle(decodeBytes(repairRequest, bytes, SOCKET_MESSAGE_MAX_BYTES)));
+      } catch (error) {
+        if (isFleetError(error, "E_DECODE")) return refusal("E_REQUEST_INVALID", errorText(error));
+        throw error;
+      }
+    },
+  });
+}
+
+function document(response: RepairResponse): ResponseDocument {
+  return { protocol: UPDATER_PROTOCOL, ...response };
+}
+
+function refusal(code: UpdaterErrorCode, message: string): ResponseDocument {
+  return document({ ok: false, error: refuse(code, message) });
 }

@@ -1,49 +1,42 @@
 /**
- * A server that takes one request per connection (contracts/updater_protocol.ts: the client half-closes, the server
- * answers once and closes). It knows nothing of what is asked; `serveUpdaterSocket` and the repair socket do.
+ * A Unix socket server with one request per connection: the client half-closes, the server answers and closes. Both the
+ * updater's socket and the repair socket use it.
  *
- * Guarantees: each connection ends within read + answer + write bound + a second; at most {@link SOCKET_HANDLERS_MAX}
- * are handled at once, one more is refused at once without being read; nothing that a client does ends the server.
+ * Every connection is bounded in time. At most {@link SOCKET_HANDLERS_MAX} are handled at once, and further ones are
+ * refused unread. Nothing that a client does can stop the server.
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import {
   SOCKET_ACCEPT_PAUSE_MS,
   SOCKET_HANDLERS_MAX,
   SOCKET_MESSAGE_MAX_BYTES,
   SOCKET_READ_TIMEOUT_MS,
   SOCKET_REFUSALS_MAX,
+  UNIX_SOCKET_PATH_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import type { UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
+import { onAbort, pause } from "../../lib/async.ts";
+import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { loweredBound } from "../../lib/config/bounds.ts";
-import { listenUnix, type UnixSocketPlace } from "./listen_unix.ts";
-import { type ReadOutcome, readRequest } from "./read_request.ts";
-import { sendResponse } from "./send_response.ts";
+import { type ReadOutcome, readRequest, sendResponse } from "./connection.ts";
 
-/** A response, before it becomes JSON. */
 export type ResponseDocument = Readonly<Record<string, unknown>>;
 
-/** What a server is made of. */
 export interface RequestServerOptions extends UnixSocketPlace {
-  /**
-   * Answers one request, bounded in time by itself. The signal aborts when the server stops; what then comes is still
-   * sent if it comes at once.
-   */
+  /** Must bound its own time. The signal aborts when the server stops; a prompt answer is still sent. */
   readonly answer: (bytes: Uint8Array, signal: AbortSignal) => Promise<ResponseDocument>;
-  /** The response that refuses a request. */
   readonly refuse: (code: UpdaterErrorCode, message: string) => ResponseDocument;
   readonly log: Logger;
-  /** Stops the server: it accepts no more, and every client is answered. */
+  /** Stops the server. Connected clients still get an answer. */
   readonly signal: AbortSignal;
-  /** Lowered bound of the reading, in ms. Default {@link SOCKET_READ_TIMEOUT_MS} */
-  readonly readTimeoutMs?: number;
+  /** Lowers {@link SOCKET_READ_TIMEOUT_MS}. */
+  readonly readTimeoutMs?: number | undefined;
   readonly clock?: Clock;
 }
 
-/** A running server. */
 export interface RequestServer {
   /** Resolves when the server has stopped and its last client is gone. Never rejects. */
   readonly finished: Promise<void>;
@@ -69,7 +62,7 @@ class Server {
       } catch (error) {
         if (signal.aborted) break;
         log.state("socket accept", "connections cannot be accepted", { path, error: errorText(error) }, "error");
-        await this.#clock.sleep(SOCKET_ACCEPT_PAUSE_MS, signal).catch(() => {});
+        await pause(this.#clock, SOCKET_ACCEPT_PAUSE_MS, signal);
         continue;
       }
       this.#admit(conn);
@@ -80,10 +73,10 @@ class Server {
   #admit(conn: Deno.UnixConn): void {
     const { log, path } = this.#options;
     if (this.#handled.size < SOCKET_HANDLERS_MAX) {
-      log.state("socket", "clients are served", { path }, "debug");
+      log.state("socket", "accepting clients", { path }, "debug");
       return this.#track(this.#handled, conn, this.#handle(conn));
     }
-    log.state("socket", "clients are refused", { path, handlers: SOCKET_HANDLERS_MAX }, "warn");
+    log.state("socket", "refusing clients", { path, handlers: SOCKET_HANDLERS_MAX }, "warn");
     if (this.#refused.size >= SOCKET_REFUSALS_MAX) return closeQuietly(conn);
     const message = `${SOCKET_HANDLERS_MAX} clients are being served, try again`;
     const refusal = this.#options.refuse("E_TOO_MANY_CLIENTS", message);
@@ -120,7 +113,7 @@ class Server {
           `the request did not end within ${timeoutMs} ms: shut down the sending side`,
         );
       case "too-large":
-        return refuse("E_REQUEST_TOO_LARGE", `the request has more than ${SOCKET_MESSAGE_MAX_BYTES} bytes`);
+        return refuse("E_REQUEST_TOO_LARGE", `the request is larger than ${SOCKET_MESSAGE_MAX_BYTES} bytes`);
       case "stopping":
         return refuse("E_STOPPING", "the updater is stopping");
     }
@@ -132,7 +125,7 @@ class Server {
       return await answer(bytes, signal);
     } catch (error) {
       log.error("request failed", { error: errorText(error) });
-      return refuse("E_INTERNAL", "the updater failed to answer; its log says why");
+      return refuse("E_INTERNAL", "the updater failed to answer; see its log");
     }
   }
 
@@ -141,13 +134,13 @@ class Server {
     let bytes = encode(response);
     if (bytes.byteLength > SOCKET_MESSAGE_MAX_BYTES) {
       log.error("response too large", { sizeBytes: bytes.byteLength, maxBytes: SOCKET_MESSAGE_MAX_BYTES });
-      bytes = encode(refuse("E_INTERNAL", `the response has more than ${SOCKET_MESSAGE_MAX_BYTES} bytes`));
+      bytes = encode(refuse("E_INTERNAL", `the response is larger than ${SOCKET_MESSAGE_MAX_BYTES} bytes`));
     }
     if (!await sendResponse(conn, bytes, this.#clock)) log.debug("client went away before its response");
   }
 }
 
-/** With a line end, for people who use `socat`. */
+/** Ends with a newline, for people who use `socat`. */
 function encode(response: ResponseDocument): Uint8Array {
   return new TextEncoder().encode(`${JSON.stringify(response)}\n`);
 }
@@ -156,21 +149,68 @@ function closeQuietly(conn: Deno.Conn): void {
   try {
     conn.close();
   } catch {
-    // The runtime closes what both sides have shut down.
+    // The runtime has already closed a connection that both sides shut down.
   }
 }
 
 /**
- * Creates the socket and serves it until the signal aborts; the socket's file is removed then.
+ * Creates the socket and serves it until the signal aborts, then removes it.
  *
- * @param options Place, answer, bounds
- * @throws {FleetError} `E_SOCKET` when the socket cannot be created
+ * @throws {FleetError} `E_SOCKET` if the path is taken, too long or not writable
  */
 export function serveRequests(options: RequestServerOptions): RequestServer {
   const { signal, log, path } = options;
   signal.throwIfAborted();
   const listener = listenUnix(options);
-  signal.addEventListener("abort", () => listener.close(), { once: true });
+  onAbort(signal, () => listener.close());
   log.debug("socket open", { path });
   return { finished: new Server(options).run(listener) };
+}
+
+/** Where a socket is, and who may connect to it. */
+export interface UnixSocketPlace {
+  readonly path: string;
+  /** Connecting requires write permission. */
+  readonly mode: number;
+  /** Defaults to the group of this process. */
+  readonly gid?: number | undefined;
+}
+
+function cannotListen(path: string, problem: string, cause?: unknown): FleetError {
+  return new FleetError(`Cannot listen on ${path}: ${problem}`, { code: "E_SOCKET", cause });
+}
+
+/** The caller holds the updater's lock, so an existing socket is stale. Any other kind of file is left alone. */
+function removeStaleSocket(path: string): void {
+  let info: Deno.FileInfo;
+  try {
+    info = Deno.lstatSync(path);
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return;
+    throw error;
+  }
+  if (info.isSocket !== true) throw cannotListen(path, "the path exists and is not a socket");
+  Deno.removeSync(path);
+}
+
+/** Sets the mode through the umask, so that the socket is never more open than intended. */
+function listenUnix({ path, mode, gid }: UnixSocketPlace): Deno.UnixListener {
+  const sizeBytes = new TextEncoder().encode(path).byteLength;
+  if (sizeBytes > UNIX_SOCKET_PATH_MAX_BYTES) {
+    throw cannotListen(path, `the path is ${sizeBytes} bytes long; the limit is ${UNIX_SOCKET_PATH_MAX_BYTES}`);
+  }
+  let listener: Deno.UnixListener | undefined;
+  // The umask is process-wide: do not await until it is restored.
+  const before = Deno.umask(0o777 & ~mode);
+  try {
+    removeStaleSocket(path);
+    listener = Deno.listen({ transport: "unix", path });
+    if (gid !== undefined) Deno.chownSync(path, null, gid);
+    return listener;
+  } catch (error) {
+    listener?.close();
+    throw error instanceof FleetError ? error : cannotListen(path, errorText(error), error);
+  } finally {
+    Deno.umask(before);
+  }
 }

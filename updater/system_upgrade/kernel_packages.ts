@@ -1,43 +1,34 @@
 /**
- * Packages of kernels: which an upgrade brings, and which old ones may go. apt alone says which are unused; what is checked
- * here once more is that the running kernel and the newest one stay, whatever a site has told apt.
+ * Which kernels an upgrade installs, and which old ones can be removed. apt decides what is unused; this module makes
+ * sure that the running and the newest kernel stay, however apt is configured.
  *
  * @module
  */
-import { packageName, type UpgradePlan } from "./parse_simulation.ts";
+import { packageName, type UpgradePlan } from "./apt/parse_output.ts";
 
-/** A kernel's image, or the one package of all kernels that a Raspberry Pi had before. */
+/** A kernel image, or the single kernel package of older Raspberry Pi OS releases. */
 const IMAGE = /^(?:linux-image-(?:unsigned-)?[0-9]+\.|raspberrypi-kernel$)/;
-/** Packages that belong to one release of a kernel; those without a release in their name always need the latest. */
+/** Packages for one kernel release. Metapackages have no release in their name and do not match. */
 const OF_ONE_RELEASE = /^linux-(?:[a-z0-9.]+-)*?(?:image|headers|modules)-(?:[a-z0-9]+-)*?[0-9]+\.[0-9]/;
 
-/** What is installed of kernels. */
 export interface InstalledKernels {
-  /** Release of the running one. */
+  /** Release of the running kernel. */
   readonly running: string;
   readonly packages: readonly {
-    /** As dpkg names it, with its architecture where that is foreign. */
+    /** Includes the architecture if it is foreign. */
     readonly name: string;
     readonly version: string;
-    /** Whether its removal was begun and not finished. */
+    /** Whether its removal was interrupted. */
     readonly leaving: boolean;
   }[];
 }
 
-/**
- * How many kernels come with an upgrade, in another version or anew.
- *
- * @param plan The plan
- */
+/** How many kernels a plan installs or upgrades. */
 export function kernelsIn({ installed, upgraded }: UpgradePlan): number {
   return [...installed, ...upgraded].filter(({ name }) => IMAGE.test(name)).length;
 }
 
-/**
- * Reads what `kernelsCommand` prints: the running release, then a package a line with its state and version.
- *
- * @param output What it printed
- */
+/** Parses the output of `kernelsCommand`: the running release, then one package per line. */
 export function parseKernels(output: string): InstalledKernels {
   const [running = "", ...lines] = output.split("\n");
   const packages = lines.flatMap((line) => {
@@ -48,17 +39,14 @@ export function parseKernels(output: string): InstalledKernels {
   return { running, packages };
 }
 
-/** As Debian orders versions, as far as kernels need it. */
+/** Enough of Debian's version ordering for kernels. */
 function compareVersions(one: string, other: string): number {
   const epoch = (version: string) => Number(/^([0-9]+):/.exec(version)?.[1] ?? 0);
   return epoch(one) - epoch(other) || one.localeCompare(other, "en", { numeric: true });
 }
 
 /**
- * Packages of kernels that are neither the running nor the newest one. All of one version belong together, as those of the two
- * kernels of a Raspberry Pi do.
- *
- * @param kernels What is installed
+ * Packages of all but the running and the newest kernel. Grouped by version, since a Raspberry Pi has two per version.
  */
 export function oldKernels({ running, packages }: InstalledKernels): InstalledKernels["packages"] {
   const images = packages.filter(({ name }) => IMAGE.test(name));
@@ -69,12 +57,7 @@ export function oldKernels({ running, packages }: InstalledKernels): InstalledKe
   );
 }
 
-/**
- * Names of the packages of old kernels that may go.
- *
- * @param kernels What is installed
- * @param unused Names of the packages that apt calls unused, without architecture; none of them need be a kernel's
- */
+/** Old kernel packages that are half removed or in `unused`, apt's list of names without architecture. */
 export function removableKernels(kernels: InstalledKernels, unused: readonly string[]): string[] {
   return oldKernels(kernels).filter(({ name, leaving }) => leaving || unused.includes(packageName(name)))
     .map(({ name }) => name);

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { kernelsIn, parseKernels, removableKernels } from "./kernel_packages.ts";
-import { parseSimulation } from "./parse_simulation.ts";
+import { parseSimulation } from "./apt/parse_output.ts";
 
 /** What apt 2.6.1 says of the packages below, after a boot of 6.1.0-30. */
 const UNUSED = `Reading package lists...

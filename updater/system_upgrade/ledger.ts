@@ -1,11 +1,11 @@
 /**
- * What the ledger holds: the system upgrade that runs or ran last, and every attempt that has not expired yet. It is what
- * decides "at most once" (DESIGN 5, System upgrades); nothing is inferred from dpkg's state.
+ * The ledger of system upgrades: the current or last run, and every attempt that has not expired. It alone guarantees
+ * that an attempt runs at most once; nothing is inferred from dpkg's state. It has its own reserve, so that an upgrade
+ * that fills the disk can still be recorded.
  *
  * @module
  */
 import {
-  type Decoded,
   decodeError,
   type Decoder,
   flag,
@@ -16,81 +16,102 @@ import {
   oneOf,
   optional,
 } from "../../contracts/codec.ts";
-import { FAILURE_CLASSES, type FailureClass } from "../../contracts/errors.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, FAILURE_CLASSES, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { detail, instant, reason, sha256Hex, shortText, uuid } from "../../contracts/formats.ts";
-import { LEDGER_ENTRIES_MAX, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import { LEDGER_ENTRIES_MAX, LEDGER_MAX_BYTES, LEDGER_RESERVE_SLOTS, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import {
+  APT_FULL_UPGRADE_V1,
   type CommandReport,
   commandReport,
   isTerminalSystemPhase,
   SYSTEM_UPGRADE_PHASES,
   SYSTEM_UPGRADE_REASONS,
+  SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
   systemUpgradeAttempt,
   type SystemUpgradePhase,
   type SystemUpgradeReason,
+  type SystemUpgradeStatus,
   type SystemUpgradeSummary,
   systemUpgradeSummary,
   type SystemUpgradeTransition,
   systemUpgradeTransition,
 } from "../../contracts/system_upgrade.ts";
-import { UPDATER_FAILURES, type UpdaterFailure } from "./failure_class.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 
 /** Version of the ledger's body. A reader refuses a newer one. */
-export const LEDGER_SCHEMA = 1;
+const LEDGER_SCHEMA = 1;
 
-/**
- * Where a phase stands. `configuring` belongs to `checking`: what an earlier run left unpacked is configured.
- * `auditing` belongs to `upgrading`.
- */
-export const LEDGER_STEPS = ["none", "configuring", "auditing"] as const;
-/** One of {@link LEDGER_STEPS}. */
+/** Steps within a phase: `configuring` belongs to `checking`, and `auditing` to `upgrading`. */
+const LEDGER_STEPS = ["none", "configuring", "auditing"] as const;
+
 export type LedgerStep = (typeof LEDGER_STEPS)[number];
 
-/** Why an upgrade failed. */
-export interface UpgradeFinding {
+/** The failures that the updater detects, and their classes. A test compares this table with the docs. */
+export const UPDATER_FAILURES = {
+  ClockInsane: "environment",
+  DiskFull: "environment",
+  ReadOnlyFileSystem: "environment",
+  LockTimeout: "environment",
+  DpkgBroken: "environment",
+  IndexRefreshFailed: "environment",
+  SignatureInvalid: "policy",
+  ReleaseNotYetValid: "environment",
+  ReleaseExpired: "environment",
+  ReleaseInfoChanged: "policy",
+  SimulationFailed: "policy",
+  ProtectedRemoval: "policy",
+  DownloadFailed: "environment",
+  HashMismatch: "policy",
+  UpgradeFailed: "policy",
+  UpgradeTimedOut: "policy",
+  OutOfMemory: "environment",
+  AuditFailed: "policy",
+  RebootRefused: "environment",
+  Interrupted: "environment",
+  Internal: "internal",
+} as const satisfies Partial<Record<SystemUpgradeReason, FailureClass>>;
+
+export type FailureReason = keyof typeof UPDATER_FAILURES;
+
+export interface UpgradeFailure {
   readonly reason: SystemUpgradeReason;
   readonly failureClass: FailureClass;
   readonly error: string;
   readonly failedCommand?: CommandReport;
 }
 
-/**
- * A finding.
- *
- * @param reason Its reason, which says its class
- * @param error One clear line
- * @param failedCommand The command that failed, if one did
- */
-export function upgradeFinding(reason: UpdaterFailure, error: string, failedCommand?: CommandReport): UpgradeFinding {
-  const failureClass = UPDATER_FAILURES[reason];
-  return { reason, failureClass, error, ...(failedCommand === undefined ? {} : { failedCommand }) };
+export function upgradeFailure(reason: FailureReason, error: string, failedCommand?: CommandReport): UpgradeFailure {
+  return defined({ reason, failureClass: UPDATER_FAILURES[reason], error, failedCommand });
 }
 
-/** The upgrade that is under way, or the last one. */
 export interface LedgerRun {
   readonly attempt: SystemUpgradeAttempt;
-  /** SHA-256 over the canonical JSON of the attempt as it came. */
+  /** SHA-256 over the canonical JSON of the attempt as received. */
   readonly digest: string;
   readonly phase: SystemUpgradePhase;
   readonly step: LedgerStep;
-  /** Boot in which the attempt was accepted; another one before the record of its upgrade means `Interrupted`. */
+  /** The boot in which the attempt was accepted. */
   readonly bootId: string;
   readonly startedAt: string;
   readonly updatedAt: string;
   readonly transitions: readonly SystemUpgradeTransition[];
-  /** Whether packages may have been changed by it. */
+  /** Whether the run may have changed packages. */
   readonly touched: boolean;
   /** Whether the upgrade may remove packages: only when the checked simulation did. */
   readonly mayRemove: boolean;
   readonly summary: SystemUpgradeSummary;
-  /** Reason of a success. */
+  /** Why the run succeeded. */
   readonly reason?: SystemUpgradeReason;
-  readonly finding?: UpgradeFinding;
+  /** Why the run failed. */
+  readonly finding?: UpgradeFailure;
   readonly detail?: string;
 }
 
-/** An attempt that has ended: it never runs again. */
+/** A finished attempt, which never runs again. */
 export interface LedgerEntry {
   readonly attemptId: string;
   readonly attemptDigest: string;
@@ -101,23 +122,22 @@ export interface LedgerEntry {
   readonly expiresAt: string;
 }
 
-/** What the ledger holds. */
 export interface Ledger {
-  /** The latest time at which an attempt was accepted, in ms since the epoch: it never runs back. */
+  /** The latest time at which an attempt was accepted, in ms since the epoch. It never decreases. */
   readonly clockMs: number;
-  /** Attempts made until then are refused: a repair has lost what was known of them. In ms since the epoch. */
+  /** When the ledger was last renewed, in ms since the epoch. Older attempts may have run, so they are refused. */
   readonly lostUntilMs: number;
-  /** Boot in which packages were changed and that has not ended since: a reboot is due. */
+  /** The boot in which packages were changed. A reboot is due for as long as it lasts. */
   readonly rebootOwedBootId?: string;
   readonly run: LedgerRun | null;
-  /** Oldest first; the run that ended last is among them. */
+  /** Oldest first. Includes the last run once it has ended. */
   readonly entries: readonly LedgerEntry[];
 }
 
-/** The ledger of a device that has never upgraded: what a missing file means. */
+/** The ledger of a device that has never upgraded, and so has no ledger file. */
 export const EMPTY_LEDGER: Ledger = { clockMs: 0, lostUntilMs: 0, run: null, entries: [] };
 
-const finding = object({
+const failure = object({
   reason: oneOf(SYSTEM_UPGRADE_REASONS),
   failureClass: oneOf(FAILURE_CLASSES),
   error: detail,
@@ -137,7 +157,7 @@ const run = object({
   mayRemove: flag,
   summary: systemUpgradeSummary,
   reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
-  finding: optional(finding),
+  finding: optional(failure),
   detail: optional(detail),
 });
 
@@ -164,33 +184,114 @@ const STEP_PHASES: Readonly<Record<Exclude<LedgerStep, "none">, SystemUpgradePha
   auditing: "upgrading",
 };
 
-/**
- * Decodes a ledger and checks what ties its fields together.
- *
- * @param value The body
- * @param path Where it stands
- * @throws {FleetError} `E_DECODE`
- */
+/** Decodes a ledger and checks its invariants. */
 export const ledgerDecoder: Decoder<Ledger> = (value, path) => {
-  const ledger: Decoded<typeof shape> = shape(value, path);
+  const ledger = shape(value, path);
   const now = ledger.run;
   if (now === null) return ledger;
   if (now.step !== "none" && STEP_PHASES[now.step] !== now.phase) {
     throw decodeError("run.step", `is ${now.step}, which ${now.phase} does not have`);
   }
   const outcome = ledger.entries.some(({ attemptId }) => attemptId === now.attempt.attemptId);
-  // An entry of a finished run may have gone with its time; one of a run that goes on cannot be there.
+  // A finished run's entry may have expired, but a run in progress cannot have one.
   if (outcome && !isTerminalSystemPhase(now.phase)) {
     throw decodeError("entries", "hold the outcome of the attempt that is still under way");
   }
   return ledger;
 };
 
-/**
- * Whether a system upgrade has still work to do.
- *
- * @param ledger The ledger
- */
+function formatOf(paths: ManagedPaths): RecordFormat<Ledger> {
+  return {
+    name: "ledger",
+    path: paths.ledger,
+    reserveDirectory: paths.ledgerReserveDirectory,
+    reserveSlots: LEDGER_RESERVE_SLOTS,
+    maxBytes: LEDGER_MAX_BYTES,
+    schema: LEDGER_SCHEMA,
+    decoder: ledgerDecoder,
+    empty: EMPTY_LEDGER,
+  };
+}
+
+async function withLedgerErrors<T>(paths: ManagedPaths, reading: Promise<T>): Promise<T> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!isFleetError(error, "E_JOURNAL_CORRUPT")) throw error;
+    // The ledger shares the journal's codec, whose messages name the journal.
+    const problem = errorText(error).replace(/^Cannot trust the (?:journal|ledger)(?: \S+)?: /, "");
+    throw new FleetError(`Cannot trust the ledger ${paths.ledger}: ${problem}`, {
+      code: "E_LEDGER_CORRUPT",
+      failureClass: "internal",
+      cause: error,
+    });
+  }
+}
+
+export type LedgerStore = RecordStore<Ledger>;
+
+/** The ledger's {@link RecordStore}. `open` and `read` throw `E_LEDGER_CORRUPT`. */
+export const LedgerStore = {
+  open: (fs: FileSystem, paths: ManagedPaths) => withLedgerErrors(paths, RecordStore.open(fs, formatOf(paths))),
+  read: (fs: FileSystem, paths: ManagedPaths) => withLedgerErrors(paths, RecordStore.read(fs, formatOf(paths))),
+  overwrite: (fs: FileSystem, paths: ManagedPaths, ledger: Ledger) =>
+    RecordStore.overwrite(fs, formatOf(paths), ledger),
+};
+
 export function isUpgrading({ run }: Ledger): boolean {
   return run !== null && !isTerminalSystemPhase(run.phase);
+}
+
+/** The entries that must still be kept. `clockMs` must never decrease, or a forgotten attempt could run again. */
+export function unexpired(entries: readonly LedgerEntry[], clockMs: number): LedgerEntry[] {
+  return entries.filter(({ expiresAt }) => Date.parse(expiresAt) > clockMs);
+}
+
+/** The unit in which a run upgrades packages. `attemptId` must be a validated UUID. */
+export function upgradeUnit(attemptId: string): string {
+  return `fleet-system-upgrade-${attemptId}.service`;
+}
+
+export function statusOfRun(run: LedgerRun): SystemUpgradeStatus {
+  const { attempt, finding: failure, phase } = run;
+  return defined({
+    schema: SYSTEM_UPGRADE_SCHEMA,
+    attemptId: attempt.attemptId,
+    runId: attempt.runId,
+    deviceId: attempt.deviceId,
+    attemptDigest: run.digest,
+    operation: attempt.operation,
+    phase,
+    startedAt: run.startedAt,
+    updatedAt: run.updatedAt,
+    transitions: run.transitions.slice(),
+    summary: run.summary,
+    journalUnit: run.touched ? upgradeUnit(attempt.attemptId) : undefined,
+    reason: failure?.reason ?? run.reason,
+    detail: run.detail,
+    failureClass: failure?.failureClass,
+    error: failure?.error,
+    failedCommand: failure?.failedCommand,
+    completedAt: isTerminalSystemPhase(phase) ? run.updatedAt : undefined,
+  });
+}
+
+/** The status of an earlier attempt, of which only the entry is left. */
+export function statusOfEntry(entry: LedgerEntry, deviceId: string): SystemUpgradeStatus {
+  const { attemptId, attemptDigest, phase, reason, startedAt, at } = entry;
+  return {
+    schema: SYSTEM_UPGRADE_SCHEMA,
+    attemptId,
+    runId: attemptId,
+    deviceId,
+    attemptDigest,
+    operation: APT_FULL_UPGRADE_V1,
+    phase,
+    reason,
+    detail: "a later attempt has run, so the details of this one are no longer kept",
+    startedAt,
+    updatedAt: at,
+    completedAt: at,
+    transitions: [{ phase, at, code: reason }],
+  };
 }

@@ -1,8 +1,10 @@
 /**
- * The adapter of {@link UpgradeHost} for Linux and systemd.
+ * The {@link UpgradeHost} adapter for Linux and systemd.
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
+import { bounded } from "../../contracts/formats.ts";
 import {
   APT_LOOK_TIMEOUT_MS,
   PROCESS_POLL_MS,
@@ -12,48 +14,39 @@ import {
   REBOOT_UNDER_WAY_MS,
   SYSTEM_TOOL_TIMEOUT_MS,
 } from "../../contracts/limits.ts";
-import { bounded } from "../../contracts/formats.ts";
-import type { Clock } from "../../lib/deadline.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
+import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { UpdaterBounds } from "../config.ts";
 import { isSystemStopping, type SystemTool } from "../services/systemd/system_tool.ts";
 import type { UnitCommand } from "./apt/unit_command.ts";
-import { upgradeFinding } from "./ledger.ts";
-import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
-import { parseInhibitors } from "./parse_inhibitors.ts";
+import { upgradeFailure } from "./ledger.ts";
 import type { StepResult, UpgradeHost } from "./ports.ts";
+import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 
-/** Bounds of a reboot, in ms; each can be lowered below its limit only. */
-export interface RebootBounds {
-  readonly rebootRetryWindowMs?: number;
-  readonly rebootRetryMs?: number;
-}
-
-/** What the adapter is made of. */
 export interface LinuxHostOptions {
   readonly fs: FileSystem;
   readonly clock: Clock;
   readonly log: Logger;
   readonly tool: SystemTool;
   readonly command: UnitCommand;
-  /** Number of the file system of a path, or null when there is no such path. */
+  /** The device number of a path's file system, or null if the path does not exist. */
   readonly deviceOf: (path: string) => Promise<number | null>;
-  readonly bounds?: RebootBounds;
+  readonly bounds?: UpdaterBounds;
 }
 
-/** What distributions leave where a reboot is due. */
 const REBOOT_REQUIRED = "/run/reboot-required";
 
 /**
- * systemctl's own check would refuse for anybody who is logged in, which a kiosk always is: only inhibitors count here. The
- * long name of the option is another one before systemd 248, and nothing would be rebooted.
+ * `-i` skips systemctl's own check, which refuses while anyone is logged in, as on a kiosk. Inhibitors are checked here
+ * instead. The long form `--check-inhibitors=no` does not exist before systemd 248.
  */
 const REBOOT = ["systemctl", "reboot", "--no-ask-password", "-i"] as const;
 
 const LOGIND = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"] as const;
 
-class LinuxHost implements UpgradeHost {
+export class LinuxHost implements UpgradeHost {
   readonly #options: LinuxHostOptions;
 
   constructor(options: LinuxHostOptions) {
@@ -67,7 +60,7 @@ class LinuxHost implements UpgradeHost {
       const device = await deviceOf(path);
       if (device === null) continue;
       const boot = path.startsWith("/boot") ? bootFilesOf(await this.#filesIn(path)) : undefined;
-      spaces.push({ path, device, freeBytes: await fs.freeBytes(path), ...(boot === undefined ? {} : { boot }) });
+      spaces.push(defined({ path, device, freeBytes: await fs.freeBytes(path), boot }));
     }
     return spaces;
   }
@@ -90,30 +83,30 @@ class LinuxHost implements UpgradeHost {
     const { bounds, clock, command, log } = this.#options;
     const endMs = clock.monotonicMs() + loweredBound(REBOOT_RETRY_WINDOW_MS, bounds?.rebootRetryWindowMs);
     for (;;) {
-      if (await this.#isStopping(signal)) return await this.#untilGone(signal);
-      const [inhibitor] = parseInhibitors(await this.#asks("call", "ListInhibitors", signal));
-      let said = `inhibited by ${inhibitor}`;
+      if (await this.#isStopping(signal)) return await this.#waitToBeStopped(signal);
+      const [inhibitor] = parseInhibitors(await this.#askLogind("call", "ListInhibitors", signal));
+      let problem = `inhibited by ${inhibitor}`;
       if (inhibitor === undefined) {
         const run = await command(REBOOT, APT_LOOK_TIMEOUT_MS, signal);
-        if (await this.#showsStopping(signal)) return await this.#untilGone(signal);
-        said = run.lines.at(-1) ?? (run.succeeded ? "it was ordered, and nothing came of it" : "it said nothing");
+        if (await this.#waitForShutdown(signal)) return await this.#waitToBeStopped(signal);
+        problem = run.lines.at(-1) ?? (run.succeeded ? "the request was accepted but had no effect" : "no output");
       }
-      log.state("reboot", "the reboot is refused", { error: said }, "warn");
+      log.state("reboot", "the reboot is refused", { error: problem }, "warn");
       if (clock.monotonicMs() >= endMs) {
-        const error = bounded(`the device was not rebooted: ${said}`);
-        return { ok: false, finding: upgradeFinding("RebootRefused", error) };
+        const error = bounded(`the device was not rebooted: ${problem}`);
+        return { ok: false, failure: upgradeFailure("RebootRefused", error) };
       }
       await clock.sleep(loweredBound(REBOOT_RETRY_MS, bounds?.rebootRetryMs), signal);
     }
   }
 
-  /** An accepted order shows with a delay: whoever asked for one may delay the shutdown. */
-  async #showsStopping(signal: AbortSignal): Promise<boolean> {
+  /** A delay inhibitor can postpone the shutdown after the request is accepted. */
+  async #waitForShutdown(signal: AbortSignal): Promise<boolean> {
     const { clock } = this.#options;
     const endMs = clock.monotonicMs() + REBOOT_SHOWS_WITHIN_MS;
     for (;;) {
       if (await this.#isStopping(signal)) return true;
-      if (clock.monotonicMs() >= endMs || !await this.#isOrdered(signal)) return false;
+      if (clock.monotonicMs() >= endMs || !await this.#isPreparingForShutdown(signal)) return false;
       await clock.sleep(10 * PROCESS_POLL_MS, signal);
     }
   }
@@ -124,33 +117,61 @@ class LinuxHost implements UpgradeHost {
     return isStopping;
   }
 
-  /** logind waits for those who delay a shutdown before systemd hears of it. */
-  async #isOrdered(signal: AbortSignal): Promise<boolean> {
-    return await this.#asks("get-property", "PreparingForShutdown", signal) === "b true";
+  /** logind waits for delay inhibitors before it involves systemd. */
+  async #isPreparingForShutdown(signal: AbortSignal): Promise<boolean> {
+    return await this.#askLogind("get-property", "PreparingForShutdown", signal) === "b true";
   }
 
-  /** What logind says to a call, or nothing where there is none. */
-  async #asks(verb: "call" | "get-property", member: string, signal: AbortSignal): Promise<string> {
+  /** Returns an empty string if logind is not running. */
+  async #askLogind(verb: "call" | "get-property", member: string, signal: AbortSignal): Promise<string> {
     const run = await this.#options.tool("busctl", [verb, ...LOGIND, member], SYSTEM_TOOL_TIMEOUT_MS, signal);
     signal.throwIfAborted();
     return new TextDecoder().decode(run.stdout).trim();
   }
 
-  /** The end of this process is how it goes on; a shutdown that hangs is told all the same. */
-  async #untilGone(signal: AbortSignal): Promise<StepResult> {
+  /** The shutdown normally ends this process first. One that hangs is reported as a failure. */
+  async #waitToBeStopped(signal: AbortSignal): Promise<StepResult> {
     const { clock, log } = this.#options;
     log.info("the reboot is under way");
     await clock.sleep(REBOOT_UNDER_WAY_MS, signal);
-    const error = `the reboot was under way, and was not over within ${REBOOT_UNDER_WAY_MS} ms`;
-    return { ok: false, finding: upgradeFinding("RebootRefused", error) };
+    const error = `the reboot started but did not finish within ${REBOOT_UNDER_WAY_MS} ms`;
+    return { ok: false, failure: upgradeFailure("RebootRefused", error) };
   }
 }
 
-/**
- * The adapter for Linux and systemd.
- *
- * @param options Files, clock, systemd's programs
- */
-export function linuxHost(options: LinuxHostOptions): UpgradeHost {
-  return new LinuxHost(options);
+/** busctl prints the type signature and the count first. */
+const HEADER_WORDS = 2;
+/** What, who, why, mode, uid and pid. */
+const INHIBITOR_WORDS = 6;
+
+/** Scans in linear time, because any program can register an inhibitor with text of any length. */
+function endOfWord(output: string, start: number): number {
+  let index = start;
+  if (output[index] === '"') {
+    for (index++; index < output.length && output[index] !== '"'; index++) if (output[index] === "\\") index++;
+  }
+  const space = output.indexOf(" ", index);
+  return space < 0 ? output.length : space;
+}
+
+function wordsOf(output: string): string[] {
+  const words: string[] = [];
+  for (let start = 0; start < output.length;) {
+    const end = endOfWord(output, start);
+    words.push(output.slice(start, end));
+    start = end + 1;
+  }
+  return words;
+}
+
+/** The inhibitors that block a shutdown, as `WHO (WHY)`, from the output of `busctl call … ListInhibitors`. */
+export function parseInhibitors(output: string): string[] {
+  const words = wordsOf(output);
+  const found: string[] = [];
+  for (let at = HEADER_WORDS; at + INHIBITOR_WORDS <= words.length; at += INHIBITOR_WORDS) {
+    const [what = "", who = "", why = "", mode] = words.slice(at, at + INHIBITOR_WORDS);
+    if (mode !== '"block"' || !what.slice(1, -1).split(":").includes("shutdown")) continue;
+    found.push(`${who.slice(1, -1)} (${why.slice(1, -1)})`);
+  }
+  return found;
 }

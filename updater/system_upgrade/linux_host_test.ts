@@ -1,11 +1,11 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
-import { REBOOT_RETRY_WINDOW_MS, REBOOT_UNDER_WAY_MS } from "../../contracts/limits.ts";
+import { REBOOT_RETRY_WINDOW_MS, REBOOT_UNDER_WAY_MS, SYSTEM_TOOL_OUTPUT_MAX_BYTES } from "../../contracts/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
 import type { ToolRun } from "../services/systemd/system_tool.ts";
-import { linuxHost } from "./linux_host.ts";
+import { LinuxHost, parseInhibitors } from "./linux_host.ts";
 
 /** A machine that goes down, or does not, some time after it was told to. */
 function machine({ inhibited = false, refused = false, delayMs = 0 }) {
@@ -15,7 +15,7 @@ function machine({ inhibited = false, refused = false, delayMs = 0 }) {
   let orders = 0;
   const answer = (text: string): Promise<ToolRun> =>
     Promise.resolve({ end: "exit", exitCode: 0, stdout: new TextEncoder().encode(`${text}\n`), message: "" });
-  const host = linuxHost({
+  const host = new LinuxHost({
     fs: disk,
     clock,
     log: silentLogger,
@@ -45,15 +45,15 @@ const NEVER = new AbortController().signal;
 Deno.test("reboot() is ordered again while it is refused, and then told as refused", async () => {
   const { clock, host, orders } = machine({ refused: true });
   const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
-  assertEquals(result.ok ? "ok" : result.finding.reason, "RebootRefused");
-  if (!result.ok) assertStringIncludes(result.finding.error, "Access denied");
+  assertEquals(result.ok ? "ok" : result.failure.reason, "RebootRefused");
+  if (!result.ok) assertStringIncludes(result.failure.error, "Access denied");
   assertEquals(orders() > 10, true);
 });
 
 Deno.test("reboot() is not ordered while somebody inhibits it, who is named", async () => {
   const { clock, host, orders } = machine({ inhibited: true });
   const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
-  assertEquals(result.ok ? "ok" : result.finding.error, "the device was not rebooted: inhibited by lab (busy)");
+  assertEquals(result.ok ? "ok" : result.failure.error, "the device was not rebooted: inhibited by lab (busy)");
   assertEquals(orders(), 0);
 });
 
@@ -66,7 +66,7 @@ Deno.test("reboot() waits for the end of the process once it shows, also after t
     await clock.advance(REBOOT_UNDER_WAY_MS - 10_000);
     assertEquals([settled, orders()], [false, 1]);
     const result = await clock.advanceUntil(running, REBOOT_UNDER_WAY_MS);
-    assertEquals(result.ok ? "ok" : result.finding.reason, "RebootRefused");
+    assertEquals(result.ok ? "ok" : result.failure.reason, "RebootRefused");
   }
 });
 
@@ -89,4 +89,23 @@ Deno.test("spaces() asks for the file systems that are there; a reboot is due wh
   const file = await disk.create("/run/reboot-required", 0o644);
   await file.close();
   assertEquals(await host.isRebootDue(), true);
+});
+
+Deno.test("parseInhibitors() names who refuses a shutdown, and nobody who delays it or minds something else", () => {
+  const listed = 'a(ssssuu) 4 "sleep" "NetworkManager" "needs to turn off networks" "delay" 0 401 ' +
+    '"handle-power-key:shutdown:sleep" "lab" "a \\"long\\" copy" "block" 0 77 "shutdown" "apt" "asks" "delay" 0 78 ' +
+    '"handle-lid-switch" "desktop" "has a screen" "block" 1000 79';
+  assertEquals(parseInhibitors(listed), ['lab (a \\"long\\" copy)']);
+  assertEquals([parseInhibitors("a(ssssuu) 0"), parseInhibitors("")], [[], []]);
+});
+
+Deno.test("parseInhibitors() reads whatever fits the bound of a system's tool, at the cost of its size", () => {
+  const inhibitor = (why: string) => `"shutdown" "lab" "${why}" "block" 0 77`;
+  // Every quote could begin a text: a reader that went back for each of them would take hours.
+  const quotes = '\\"'.repeat(SYSTEM_TOOL_OUTPUT_MAX_BYTES / 2);
+  const named = parseInhibitors(`a(ssssuu) 1 ${inhibitor(quotes)}`.slice(0, SYSTEM_TOOL_OUTPUT_MAX_BYTES));
+  assertEquals(named, []);
+  const rest = SYSTEM_TOOL_OUTPUT_MAX_BYTES - `a(ssssuu) 1 ${inhibitor("")}`.length;
+  const whole = `a(ssssuu) 1 ${inhibitor(quotes.slice(0, rest - rest % 2))}`;
+  assertEquals(parseInhibitors(whole).map((text) => text.length), ["lab ()".length + rest - rest % 2]);
 });

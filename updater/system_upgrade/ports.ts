@@ -1,86 +1,71 @@
 /**
- * What a system upgrade needs of the outside. The only adapters today are apt and systemd; both ports have fakes that
- * tests script.
+ * The ports of a system upgrade: the package manager and the host.
  *
  * @module
  */
-import type { UpgradeFinding } from "./ledger.ts";
+import type { UpgradePlan } from "./apt/parse_output.ts";
+import type { UpgradeFailure } from "./ledger.ts";
 import type { Space } from "./space_rule.ts";
-import type { UpgradePlan } from "./parse_simulation.ts";
 
-/** How a step ended. A finding has its reason from the adapter, which alone reads the words of foreign programs. */
+/** The adapter chooses a failure's reason, because only the adapter reads the output of other programs. */
 export type StepResult<T = unknown> =
   | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly finding: UpgradeFinding };
+  | { readonly ok: false; readonly failure: UpgradeFailure };
 
-/** The state of the packages, as far as an upgrade must know it. */
 export interface PackageState {
   /** Packages that are not in a final state: an earlier run was interrupted. */
   readonly unfinished: readonly string[];
-  /** Folders of the package system that cannot be written to. */
+  /** Directories that an upgrade needs but cannot write to. */
   readonly readOnly: readonly string[];
 }
 
-/** What an upgrade would do. */
 export interface SimulatedUpgrade {
   readonly plan: UpgradePlan;
-  /** Bytes of all its archives. */
+  /** Total size of the archives. */
   readonly archiveBytes: number;
-  /** Bytes of those that have still to be fetched. */
+  /** Size of the archives that are not downloaded yet. */
   readonly downloadBytes: number;
 }
 
-/** One attempt's change of packages. */
 export interface PackageChange {
-  /** UID of the run: it names the unit in which packages are changed. */
+  /** Names the unit in which packages are changed. */
   readonly attemptId: string;
   /** Whether packages may be removed. */
   readonly mayRemove: boolean;
 }
 
 /**
- * The package system. Every step is bounded in time by itself and runs outside of the updater's own unit, so that
- * neither its sandbox nor its end is in the way.
+ * Every step has its own timeout and runs outside the updater's unit, so neither the updater's sandbox nor its exit
+ * affects it.
  *
- * The first steps may be repeated at will. {@link configure} and {@link upgrade} change packages: each begins at most
- * once for an attempt and boot, goes on when the updater ends, leaves its result durably, and a call after a restart of
- * the updater waits for the one that was begun. A signal that aborts ends the wait and rejects; it never ends the change.
+ * {@link configure} and {@link upgrade} change packages. Each starts at most once per attempt and boot, outlives the
+ * updater and stores its result durably; a call after a restart waits for the change in progress. An aborted signal
+ * rejects the call but never stops the change. All other steps can be repeated freely.
  */
 export interface PackageManager {
-  /**
-   * Looks; changes nothing.
-   *
-   * @param options `waits`: another package manager may be at work, which is given as long as for a lock. Default false
-   */
-  look(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
-  /** Fetches the package index, all of it, or fails. Waits for the lock of whoever refreshes it now. */
+  /** Read-only. With `waits`, gives another package manager as long as the lock timeout to finish its work. */
+  inspect(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
+  /** Fetches the whole package index or fails. Waits for the index lock. */
   refresh(signal: AbortSignal): Promise<StepResult>;
   /** Says what {@link upgrade} would do. */
   simulate(signal: AbortSignal): Promise<StepResult<SimulatedUpgrade>>;
-  /** Fetches the archives. What is there already is verified and kept. */
+  /** Fetches the archives. Those already downloaded are verified and kept. */
   download(signal: AbortSignal): Promise<StepResult>;
-  /** Configures what an interrupted run left unpacked. What cannot be, {@link upgrade} tries again with newer versions. */
+  /** Configures packages that an interrupted run left unpacked. {@link upgrade} retries any that fail. */
   configure(attemptId: string, signal: AbortSignal): Promise<StepResult>;
   /** Upgrades every package. */
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
-  /**
-   * Removes the kernels that are older than the running one and that the package system calls unused, and nothing else. Best
-   * effort, as {@link tidy}; it goes on when the updater ends, and may be repeated.
-   */
+  /** Removes old kernels that the package manager marks as unused. Best effort; outlives the updater. */
   removeOldKernels(attemptId: string, signal: AbortSignal): Promise<void>;
-  /** Removes fetched archives, and what changes of earlier attempts left for the updater. Best effort; never throws. */
+  /** Removes downloaded archives and stored results. Best effort; never throws. */
   tidy(signal: AbortSignal): Promise<void>;
 }
 
-/** The machine. */
 export interface UpgradeHost {
-  /** Room on the file systems that an upgrade fills. */
+  /** Free space on the file systems that an upgrade fills. */
   spaces(): Promise<readonly Space[]>;
   /** Whether the system asks for a reboot. */
   isRebootDue(): Promise<boolean>;
-  /**
-   * Reboots, and makes sure that the reboot is under way. Returns only when it is not: refused for longer than the
-   * bound, or ordered and not done in time. Idempotent while a reboot is under way.
-   */
+  /** Reboots. Returns only if the reboot is refused for too long or does not finish in time. Idempotent. */
   reboot(signal: AbortSignal): Promise<StepResult>;
 }

@@ -1,14 +1,12 @@
 /**
- * Packages whose removal would leave a device that cannot boot, be reached or be mended: an upgrade that wants to remove
- * one is refused before it begins (reference: a full upgrade has removed udev and the network).
- *
- * The list is compiled in, as all of the policy is (`Fleet tasks`, TaskRun). An asterisk stands for any end of a name.
+ * Packages without which a device cannot boot, be reached or be repaired. A full upgrade can remove even udev or the
+ * network stack to resolve a conflict; such an upgrade is refused before it starts.
  *
  * @module
  */
-import type { UpgradePlan } from "./parse_simulation.ts";
+import type { UpgradePlan } from "./apt/parse_output.ts";
 
-/** What each group of names keeps alive. */
+/** Names by what depends on them. A trailing asterisk matches any suffix. */
 const PROTECTED: Readonly<Record<string, readonly string[]>> = {
   "the agent, its updater and its runtime": [
     "harmony-fleet*",
@@ -77,36 +75,20 @@ const PROTECTED: Readonly<Record<string, readonly string[]>> = {
     "openvpn",
     "ca-certificates",
   ],
-  "the way in and the clock": ["openssh-server", "sudo", "chrony", "ntpsec", "systemd-timesyncd"],
+  "remote access and the clock": ["openssh-server", "sudo", "chrony", "ntpsec", "systemd-timesyncd"],
 };
 
-const EXACT = new Set<string>();
-const BEGINNINGS: string[] = [];
-for (const pattern of Object.values(PROTECTED).flat()) {
-  if (pattern.endsWith("*")) BEGINNINGS.push(pattern.slice(0, -1));
-  else EXACT.add(pattern);
-}
-
-/** The same names as an extended regular expression, for apt itself to check. */
+/** The same names as an extended regular expression, which apt's hook also uses. */
 export const PROTECTED_REGEXP: string = `^(${
   Object.values(PROTECTED).flat().map((pattern) => pattern.replaceAll(".", "[.]").replace("*", ".*")).join("|")
 })$`;
 
-/**
- * Whether a package must not be removed by an upgrade.
- *
- * @param name Its name without architecture
- */
+/** `name` must not include an architecture. */
 export function isProtected(name: string): boolean {
-  return EXACT.has(name) || BEGINNINGS.some((beginning) => name.startsWith(beginning));
+  return new RegExp(PROTECTED_REGEXP).test(name);
 }
 
-/**
- * Names that a plan removes although it must not. What it removes and installs anew under the same name, as for another
- * architecture, is not gone.
- *
- * @param plan The plan
- */
+/** Protected packages that a plan removes and does not reinstall, as it might for another architecture. */
 export function protectedRemovals({ removed, installed, upgraded }: UpgradePlan): string[] {
   const stays = new Set([...installed, ...upgraded].map(({ name }) => name));
   return [...new Set(removed.map(({ name }) => name))].filter((name) => isProtected(name) && !stays.has(name));

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import type { UpgradePlan } from "./parse_simulation.ts";
+import type { UpgradePlan } from "./apt/parse_output.ts";
 import { isProtected, protectedRemovals } from "./protected_packages.ts";
 
 const NOTHING: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };

@@ -1,12 +1,13 @@
 /**
- * What stands between the socket and the runner of system upgrades: gathers what admission looks at, and answers as soon
- * as the attempt is durable, since it ends with a reboot.
+ * System upgrades as the rest of the updater sees them. A request is answered as soon as its attempt is durable,
+ * because the attempt ends with a reboot.
  *
  * @module
  */
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type SystemUpgradeAttempt,
@@ -14,119 +15,212 @@ import {
 } from "../../contracts/system_upgrade.ts";
 import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { AdmissionLock } from "../machine/admission_lock.ts";
-import { refuse } from "../agent_upgrade/admission.ts";
-import { admitUpgrade } from "./admit_upgrade.ts";
-import type { BootFacts } from "./recover_run.ts";
-import { statusOfRun } from "./upgrade_status.ts";
-import type { UpgradeRunner } from "./upgrade_runner.ts";
+import type { UpdaterBounds } from "../config.ts";
+import type { Mutex } from "../machine/mutex.ts";
+import { refuse } from "../machine/refusal.ts";
+import { systemTool } from "../services/systemd/system_tool.ts";
+import { admitUpgrade } from "./admission.ts";
+import { AptPackageManager } from "./apt/apt_package_manager.ts";
+import { unitCommand } from "./apt/unit_command.ts";
+import { isUpgrading, LedgerStore, statusOfRun } from "./ledger.ts";
+import { LinuxHost } from "./linux_host.ts";
+import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
+import type { BootFacts } from "./transitions.ts";
 
-/** What became of a request: how the attempt stands, or why it does not begin. */
 export type SystemUpgradeAnswer =
   | { readonly ok: true; readonly status: SystemUpgradeStatus }
   | { readonly ok: false; readonly refusal: UpdaterRefusal };
 
-/** The part of the updater that upgrades the system, as the rest of it sees it. */
 export interface SystemUpgrades {
-  /** Capabilities that the updater tells because of it. */
   readonly capabilities: readonly string[];
-  /** Whether one is under way. */
   readonly active: boolean;
-  /** The one that runs, or else the last one. */
+  /** The current or last run. */
   readonly status?: SystemUpgradeStatus | undefined;
-  /** Why there is none until root repairs the device. */
+  /** Why system upgrades are disabled until root repairs the device. */
   readonly ledgerProblem?: string | undefined;
-  /**
-   * Takes an attempt, at most once whatever is repeated.
-   *
-   * @param attempt The decoded attempt
-   * @param document The attempt as it came: the digest is taken over all of it
-   */
+  /** Starts an attempt at most once. `document` is the attempt as received; the digest covers all of it. */
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer>;
+  /** Resumes the work that recovery found. Call it once the updater is READY. */
+  proceed(): void;
+  /** Recreates missing reserve slots, unless an upgrade is in progress. */
+  refillReserve(): Promise<void>;
+  /** Resolves when the work in progress has finished. */
+  settled(): Promise<void>;
+  /** Stops the machine. A package change keeps running in its own unit. */
+  stop(): Promise<void>;
 }
 
-/** What the agent's side of the updater tells. */
-export interface AgentSide {
-  /** Whether an agent upgrade is under way. */
-  readonly active: boolean;
-  /** Whether the device waits for root's repair. */
-  readonly quarantined: boolean;
-}
-
-/** What the service works with. */
-export interface SystemUpgradeServiceOptions {
-  readonly runner: UpgradeRunner;
-  readonly ledger: { readonly reserveComplete: boolean };
-  readonly lock: AdmissionLock;
-  readonly agentSide: () => AgentSide;
+interface ServiceOptions extends SystemMachineOptions {
   readonly deviceId: string;
-  readonly boot: BootFacts;
-  readonly clock: Pick<Clock, "nowMs">;
-  readonly log: Logger;
-  readonly stopping: () => boolean;
+  /** Shared with agent upgrades. Held from the decision to admit an attempt until its record is durable. */
+  readonly lock: Mutex;
+  readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
 }
 
-/** Answers requests for system upgrades where there is an apt. */
 export class SystemUpgradeService implements SystemUpgrades {
   readonly capabilities = [APT_FULL_UPGRADE_V1];
-  readonly #options: SystemUpgradeServiceOptions;
+  readonly #options: ServiceOptions;
+  readonly #machine: SystemUpgradeMachine;
+  #proceed = () => {};
 
-  constructor(options: SystemUpgradeServiceOptions) {
+  constructor(options: ServiceOptions) {
     this.#options = options;
+    this.#machine = new SystemUpgradeMachine(options);
   }
 
   get active(): boolean {
-    return this.#options.runner.active;
+    return isUpgrading(this.#machine.record);
   }
 
   get status(): SystemUpgradeStatus | undefined {
-    const { run } = this.#options.runner.ledger;
+    const { run } = this.#machine.record;
     return run === null ? undefined : statusOfRun(run);
   }
 
-  async request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {
-    const { agentSide, clock, deviceId, ledger, lock, runner, stopping } = this.#options;
-    const digest = canonicalDigest(document);
-    while (lock.admitting !== null) await lock.admitting;
-    const { active, quarantined } = agentSide();
-    const decision = admitUpgrade(runner.ledger, attempt, digest, {
-      deviceId,
-      incapable: undefined,
-      nowMs: clock.nowMs(),
-      agentUpgradeActive: active,
-      quarantined,
-      reserveComplete: ledger.reserveComplete,
-      stopping: stopping(),
+  request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {
+    const { agentSide, clock, deviceId, store, lock } = this.#options;
+    return lock.hold(async () => {
+      const digest = canonicalDigest(document);
+      const { active, quarantined } = agentSide();
+      const decision = admitUpgrade(this.#machine.record, attempt, digest, {
+        deviceId,
+        nowMs: clock.nowMs(),
+        agentUpgradeActive: active,
+        quarantined,
+        reserveComplete: store.reserveComplete,
+        stopping: this.#machine.stopping,
+      });
+      if (decision.kind === "refuse") return { ok: false, refusal: decision.refusal };
+      if (decision.kind === "answer") return { ok: true, status: decision.status };
+      return await this.#begin(attempt, digest);
     });
-    if (decision.kind === "refuse") return { ok: false, refusal: decision.refusal };
-    if (decision.kind === "answer") return { ok: true, status: decision.status };
-    return await lock.hold(() => this.#begin(attempt, digest));
   }
 
   async #begin(attempt: SystemUpgradeAttempt, digest: string): Promise<SystemUpgradeAnswer> {
-    const { boot, log, runner } = this.#options;
+    const { boot, log, onFatal } = this.#options;
     try {
-      await runner.accept({ kind: "AttemptAccepted", attempt, digest, ...boot });
+      await this.#machine.dispatch({ kind: "AttemptAccepted", attempt, digest, ...boot });
     } catch (error) {
-      if (isFleetError(error) && error.retry === "fatal") throw error;
-      log.error("system upgrade not begun", { attemptId: attempt.attemptId, error: errorText(error) });
-      const message = bounded(`the attempt was not begun: ${errorText(error)}`);
+      if (isFleetError(error) && error.retry === "fatal") {
+        // The attempt may or may not be on disk. Only a restart can find out.
+        onFatal(error);
+        throw error;
+      }
+      log.error("system upgrade not started", { attemptId: attempt.attemptId, error: errorText(error) });
+      const message = `the attempt was not started: ${errorText(error)}`;
       return { ok: false, refusal: refuse("E_INTERNAL", message, "environment") };
     }
-    const { run } = runner.ledger;
-    if (run?.attempt.attemptId === attempt.attemptId) return { ok: true, status: statusOfRun(run) };
-    return { ok: false, refusal: refuse("E_INTERNAL", "the attempt was not begun", "internal") };
+    const { status } = this;
+    if (status?.attemptId === attempt.attemptId) return { ok: true, status };
+    return { ok: false, refusal: refuse("E_INTERNAL", "the attempt was not started", "internal") };
+  }
+
+  async recover(): Promise<void> {
+    await this.refillReserve();
+    this.#proceed = await this.#machine.recover();
+  }
+
+  proceed(): void {
+    this.#proceed();
+  }
+
+  async refillReserve(): Promise<void> {
+    if (!this.active) await this.#options.store.refillReserve();
+  }
+
+  settled(): Promise<void> {
+    return this.#machine.settled();
+  }
+
+  stop(): Promise<void> {
+    return this.#machine.stop();
   }
 }
 
+/** Reports no capability and refuses every request. */
+function disabled(refusal: UpdaterRefusal, ledgerProblem?: string): SystemUpgrades {
+  const nothing = () => Promise.resolve();
+  return {
+    capabilities: [],
+    active: false,
+    ledgerProblem,
+    request: () => Promise.resolve({ ok: false, refusal }),
+    proceed: () => {},
+    refillReserve: nothing,
+    settled: nothing,
+    stop: nothing,
+  };
+}
+
+export const NO_SYSTEM_UPGRADES: SystemUpgrades = disabled(
+  refuse("E_UNSUPPORTED_OPERATION", "system upgrades need apt, systemd and an updater that runs as root"),
+);
+
+interface OpenOptions extends Omit<ServiceOptions, "record" | "store" | "context" | "boot"> {
+  readonly fs: FileSystem;
+  readonly paths: ManagedPaths;
+  /** Null on a device that cannot run apt. */
+  readonly context: StepContext | null;
+  /** Null if the system has no boot id. */
+  readonly boot: BootFacts | null;
+}
+
 /**
- * The part of an updater whose device cannot upgrade its system: it has no apt or no systemd, or a ledger that cannot be
- * trusted. The capability is not told.
- *
- * @param refusal What every request gets
- * @param ledgerProblem What root has to repair, if that is why
+ * Opens the ledger and recovers. A corrupt or unwritable ledger disables system upgrades and nothing else: it must not
+ * cost the device its agent.
  */
-export function noSystemUpgrades(refusal: UpdaterRefusal, ledgerProblem?: string): SystemUpgrades {
-  return { capabilities: [], active: false, ledgerProblem, request: () => Promise.resolve({ ok: false, refusal }) };
+export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUpgrades> {
+  const { fs, paths, log, context, boot } = options;
+  if (context === null || boot === null) return NO_SYSTEM_UPGRADES;
+  try {
+    const service = new SystemUpgradeService({ ...options, ...await LedgerStore.open(fs, paths), context, boot });
+    await service.recover();
+    return service;
+  } catch (error) {
+    // This includes a failed sync: a restart would find the same disk, possibly with the agent down.
+    if (!isFleetError(error)) throw error;
+    const isCorrupt = error.code === "E_LEDGER_CORRUPT";
+    const problem = bounded(isCorrupt ? error.message : `Cannot use the ledger: ${errorText(error)}`);
+    const next = isCorrupt
+      ? "run `fleet-updater repair` as root; see docs/operations/repair.md, LedgerCorrupt"
+      : "restart the updater to try again";
+    const message = isCorrupt ? "ledger corrupt: no system upgrades" : "ledger unusable: no system upgrades";
+    log.error(message, { ledger: paths.ledger, error: problem, next });
+    return disabled(refuse(isCorrupt ? "E_LEDGER_CORRUPT" : "E_INTERNAL", problem, "environment"), problem);
+  }
+}
+
+const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
+
+/** The real adapters, for an updater under systemd. Null unless it runs as root and apt is installed. */
+export async function aptContext(
+  options: {
+    readonly fs: FileSystem;
+    readonly paths: ManagedPaths;
+    readonly clock: Clock;
+    readonly log: Logger;
+    readonly bounds: UpdaterBounds;
+  },
+): Promise<StepContext | null> {
+  // An updater with --root is a test or a demo, and must not touch the machine's packages.
+  const isRooted = options.paths.stateDirectory !== managedPaths().stateDirectory;
+  if (isRooted || Deno.uid() !== 0) return null;
+  for (const program of PROGRAMS) if (await options.fs.stat(program) === null) return null;
+  const tool = systemTool(options.clock);
+  const command = unitCommand({ clock: options.clock, tool });
+  return {
+    packages: new AptPackageManager({ ...options, tool, command }),
+    host: new LinuxHost({ ...options, tool, command, deviceOf }),
+  };
+}
+
+async function deviceOf(path: string): Promise<number | null> {
+  try {
+    return (await Deno.stat(path)).dev;
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return null;
+    throw error;
+  }
 }

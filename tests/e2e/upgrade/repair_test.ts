@@ -5,7 +5,7 @@ import { JOURNAL_MAX_BYTES } from "../../../contracts/limits.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
-import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/record.ts";
+import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { Fleet } from "../../fleet/fleet.ts";
 import type { FleetDevice } from "../../fleet/fleet_device.ts";
 import { waitUntil } from "../../nats/wait_until.ts";

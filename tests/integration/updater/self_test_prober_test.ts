@@ -3,7 +3,7 @@ import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/ass
 import { EXEC_BUSY_PAUSE_MS, PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { ProbeOutcome } from "../../../updater/agent_upgrade/ports.ts";
-import { selfTestProber, type SelfTestProberOptions } from "../../../updater/agent_upgrade/self_test_prober.ts";
+import { selfTestProber, type SelfTestProberOptions } from "../../../updater/agent_upgrade/probe.ts";
 import { processInfo } from "../../../updater/services/processes.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { waitUntil } from "../../nats/wait_until.ts";

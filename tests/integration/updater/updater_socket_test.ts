@@ -12,8 +12,8 @@ import {
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { refuse } from "../../../updater/agent_upgrade/admission.ts";
-import { updaterStateOf } from "../../../updater/agent_upgrade/projection.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type SocketBounds, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { FakeClock, settle } from "../../fakes/fake_clock.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../fakes/upgrade_samples.ts";
@@ -29,7 +29,6 @@ const STATE: UpdaterState = updaterStateOf(
     updaterVersion: "1.2.3",
     capabilities: ["https"],
     journalUnit: "fleet-agent.service",
-    admitting: false,
   },
 );
 const BUSY: UpdaterResponse = { ok: false, error: refuse("E_BUSY", "another attempt is under way", "environment") };
@@ -169,7 +168,7 @@ Deno.test("the 33rd client is refused at once, and a handler is free again when 
     using mute = await RawClient.connect(path);
     assertEquals(codeOf(await mute.response()), "E_TOO_MANY_CLIENTS");
     assertEquals(codeOf(await rawExchange(path, new Uint8Array(SOCKET_MESSAGE_MAX_BYTES))), "E_TOO_MANY_CLIENTS");
-    assertEquals(logged.filter((line) => line.includes("clients are refused")).length, 1);
+    assertEquals(logged.filter((line) => line.includes("refusing clients")).length, 1);
     clients[0]?.[Symbol.dispose]();
     await waitUntil("a handler is free", async () => codeOf(await rawExchange(path, STATUS)) === "ok");
     const last = clients.at(-1);
@@ -348,7 +347,7 @@ Deno.test("a path that is taken by a file, is too long or has no directory is an
   const pathOf = (sizeBytes: number) => `${directory}/`.padEnd(sizeBytes, "x");
   try {
     await Deno.writeTextFile(`${directory}/file`, "mine");
-    const taken = assertThrows(() => serve(`${directory}/file`), FleetError, "no socket");
+    const taken = assertThrows(() => serve(`${directory}/file`), FleetError, "not a socket");
     assertEquals(taken.code, "E_SOCKET");
     assertEquals(await Deno.readTextFile(`${directory}/file`), "mine");
     assertThrows(() => serve(`${directory}/missing/updater.sock`), FleetError, "Cannot listen on");

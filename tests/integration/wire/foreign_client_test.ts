@@ -3,7 +3,7 @@ import { assert, assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../../contracts/digest.ts";
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { refuse } from "../../../updater/agent_upgrade/admission.ts";
+import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { newerAttempt, statusComplete } from "../../golden/upgrade_documents.ts";
 import { WIRE_SAMPLES } from "../../golden/wire_samples.ts";

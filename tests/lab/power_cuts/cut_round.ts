@@ -9,7 +9,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
 import { JOURNAL_MAX_BYTES } from "../../../contracts/limits.ts";
 import { decodeJournal } from "../../../lib/durable/journal_codec.ts";
-import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/record.ts";
+import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import type { LabBuild, LabFleet } from "../lab_fleet.ts";
 import { assertEnd, publishedStatus } from "../scenario.ts";
 import { waitUntil } from "../../nats/wait_until.ts";

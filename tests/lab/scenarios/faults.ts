@@ -61,7 +61,7 @@ const previousGone: Scenario = {
     // Look, and repair too early: what runs is left alone.
     const look = await runbook.follow(1);
     assertEquals(look.code, QUARANTINED, look.stderr);
-    assertStringIncludes(look.stdout, "is not there");
+    assertStringIncludes(look.stdout, "does not exist");
     assert((await runbook.follow(3)).code !== 0);
     assertEquals(await device.property(AGENT, "MainPID"), pid);
     // Mend, repair, check.
@@ -211,7 +211,7 @@ const agentUninstalled: Scenario = {
     await lab.device.exec(["systemctl", "stop", AGENT]);
     await waitUntil(
       "the updater to say what it waits for",
-      async () => (await lab.state())?.transaction?.status.detail?.includes("said nothing"),
+      async () => (await lab.state())?.transaction?.status.detail?.includes("was inconclusive"),
       30_000,
     );
     assertEquals((await lab.state())?.transaction?.phase, "activating");

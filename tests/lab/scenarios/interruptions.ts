@@ -107,7 +107,7 @@ const poweroff: Scenario = {
       const text = await device.sh(`cat ${AT_REFUSAL} && rm ${AT_REFUSAL}`);
       const { transaction } = JSON.parse(text).body;
       assertEquals(transaction.phase, phase === "rolling-back" ? "rolling-back" : "activating", text);
-      assertStringIncludes(transaction.detail, "the start said nothing about the agent (stopping)");
+      assertStringIncludes(transaction.detail, "the start was inconclusive (stopping)");
     })(lab, note);
     await poweroffInSelfTest(lab);
   },

@@ -5,8 +5,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { FETCH_STARTS_MAX, HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/limits.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { prepareCandidate, type PreparedCandidate } from "../../../updater/agent_upgrade/candidate.ts";
-import { partialPath } from "../../../updater/agent_upgrade/partial_artifact.ts";
+import { partialPath, prepareCandidate, type PreparedCandidate } from "../../../updater/agent_upgrade/candidate.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { FakeFetcher } from "../../fakes/fake_fetcher.ts";
 import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
@@ -255,7 +254,7 @@ for (const extra of [-1, 0, 1]) {
       assertEquals(code, "E_DISK_SPACE");
       assertStringIncludes(
         message,
-        `${NEEDED_BYTES + extra} bytes are free, the artifact and a reserve need ${NEEDED_BYTES}`,
+        `${NEEDED_BYTES + extra} bytes are free, but the artifact and a reserve need ${NEEDED_BYTES}`,
       );
     }
     assertEquals(world.fetcher.requests.length, extra >= 0 ? 1 : 0);

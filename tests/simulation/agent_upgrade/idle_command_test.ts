@@ -1,12 +1,11 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { EXIT_ACTIVE, idleCommand } from "../../../updater/commands/idle.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
-import { isUpgrading } from "../../../updater/system_upgrade/ledger.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
+import { isUpgrading, LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { attemptOf } from "../../fakes/agent_samples.ts";
 import { FakeUpdater } from "../../fakes/fake_updater.ts";
 import { FIRST_BOOT, NEXT_BOOT, SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
@@ -42,7 +41,7 @@ const JOURNALED: Readonly<Record<string, [number, string]>> = {
   "failed (restart)": [EXIT_ACTIVE, "busy: an upgrade to 2.0.0 (rolling-back) is under way"],
   "rollback-failed": [
     EXIT_QUARANTINED,
-    "quarantined: the upgrade to 2.0.0 (rollback-failed) waits for fleet-updater repair",
+    "quarantined: the upgrade to 2.0.0 (rollback-failed) needs fleet-updater repair",
   ],
 };
 

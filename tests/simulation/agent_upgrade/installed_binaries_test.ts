@@ -2,8 +2,8 @@ import { assertEquals } from "@std/assert";
 import { BINARIES_SHOWN_MAX } from "../../../contracts/limits.ts";
 import { binaryPath, managedPaths } from "../../../contracts/managed_paths.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { partialPath } from "../../../updater/agent_upgrade/partial_artifact.ts";
-import { installedBinaries } from "../../../updater/repair/installed_binaries.ts";
+import { partialPath } from "../../../updater/agent_upgrade/candidate.ts";
+import { installedBinaries } from "../../../updater/agent_upgrade/binaries.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 
 const PATHS = managedPaths();

@@ -2,19 +2,17 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { updaterStateOf } from "../../../updater/agent_upgrade/projection.ts";
-import { type UpdaterRecord } from "../../../updater/agent_upgrade/record.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import { JournalStore, type UpdaterRecord } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import type { StartOutcome, StopOutcome } from "../../../updater/agent_upgrade/ports.ts";
-import type { RepairResponse } from "../../../updater/repair/repair_protocol.ts";
-import { RepairService } from "../../../updater/repair/repair_service.ts";
-import { fetcherOf, PATHS, proberOf, runningAgent, type Scenario, setUpDisk } from "../crash/simulated_device.ts";
-import { type AgentBehaviour, agentBinary, SimulatedService } from "../crash/simulated_service.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
+import { fetcherOf, PATHS, proberOf, runningAgent, type Scenario, setUpDisk } from "../crash/simulated_device.ts";
+import { type AgentBehaviour, agentBinary, SimulatedService } from "../crash/simulated_service.ts";
 
 /** A previous agent that never gets READY. */
 const SCENARIO: Scenario = { name: "repair", candidate: "exits-1", previous: "never-ready", ends: "failed" };
@@ -37,7 +35,7 @@ class WaitingService extends SimulatedService {
 }
 
 interface Device {
-  readonly interpreter: Interpreter;
+  readonly machine: AgentUpgradeMachine;
   readonly disk: MemoryFileSystem;
   readonly services: WaitingService;
   /** Versions that were started, and how often. */
@@ -55,7 +53,7 @@ async function device(record: UpdaterRecord | undefined, waits: boolean): Promis
   services.waits = waits;
   const { store } = await JournalStore.open(disk, PATHS);
   await store.store(record);
-  const interpreter = new Interpreter({
+  const machine = new AgentUpgradeMachine({
     record,
     store,
     context: {
@@ -71,11 +69,11 @@ async function device(record: UpdaterRecord | undefined, waits: boolean): Promis
       throw error;
     },
   });
-  const facts = { updaterVersion: "1.0.0", capabilities: ["https"], admitting: false };
-  const state = () => Promise.resolve(updaterStateOf(interpreter.record, facts));
-  const repairs = new RepairService({ interpreter, services, fs: disk, paths: PATHS, state });
+  const facts = { updaterVersion: "1.0.0", capabilities: ["https"] };
+  const state = () => Promise.resolve(updaterStateOf(machine.record, facts));
+  const repairs = new RepairService({ machine, services, fs: disk, paths: PATHS, state });
   return {
-    interpreter,
+    machine,
     disk,
     services,
     starts: process.starts,
@@ -92,9 +90,9 @@ for (const state of ["rolling-back", "failed (restart)", "activating (stopping)"
     const what = waits ? "a start that waits for READY" : "a pause before the next try";
     Deno.test(`root steps in during ${what}: ${state}`, async () => {
       const one = await device(SAMPLE_RECORDS[state], waits);
-      (await one.interpreter.recover())();
+      (await one.machine.recover())();
       await waitUntil("the previous agent to be started", () => one.starts.get("1.0.0") === 1);
-      if (!waits) await waitUntil("the pause", () => one.interpreter.record.transaction?.detail !== undefined);
+      if (!waits) await waitUntil("the pause", () => one.machine.record.transaction?.detail !== undefined);
       await install(one, "0.9.0", "ready");
       const repaired = await one.select("0.9.0");
       assert(repaired.ok, JSON.stringify(repaired));
@@ -102,32 +100,32 @@ for (const state of ["rolling-back", "failed (restart)", "activating (stopping)"
       assertEquals(repaired.report.state.transaction?.phase, "failed");
       assertEquals([one.starts.get("1.0.0"), one.starts.get("0.9.0")], [1, 1]);
       const { record } = await JournalStore.open(one.disk, PATHS);
-      assertEquals(record, one.interpreter.record);
+      assertEquals(record, one.machine.record);
     });
   }
 }
 
 Deno.test("a choice that does not get ready either is tried on, and root may choose again", async () => {
   const one = await device(SAMPLE_RECORDS["rolling-back"], false);
-  (await one.interpreter.recover())();
+  (await one.machine.recover())();
   await install(one, "0.8.0", "never-ready");
   await install(one, "0.9.0", "ready");
   const first = await one.select("0.8.0");
   assert(!first.ok);
-  assertStringIncludes(first.error.message, "version 0.8.0 is not ready yet, and is tried again");
-  assertEquals(one.interpreter.record.transaction?.phase, "rolling-back");
+  assertStringIncludes(first.error.message, "version 0.8.0 is not ready yet; retrying");
+  assertEquals(one.machine.record.transaction?.phase, "rolling-back");
   assertEquals((await one.select("0.9.0")).ok, true);
 });
 
 Deno.test("a choice that ends by itself leaves a device that waits for the next one", async () => {
   const one = await device(SAMPLE_RECORDS["rolling-back"], false);
-  (await one.interpreter.recover())();
+  (await one.machine.recover())();
   await install(one, "0.8.0", "exits-1");
   await install(one, "0.9.0", "ready");
   const first = await one.select("0.8.0");
   assert(!first.ok);
   assertStringIncludes(first.error.message, "version 0.8.0 did not start");
-  assertEquals(one.interpreter.record.transaction?.phase, "rollback-failed");
+  assertEquals(one.machine.record.transaction?.phase, "rollback-failed");
   assertEquals((await one.select("0.9.0")).ok, true);
 });
 

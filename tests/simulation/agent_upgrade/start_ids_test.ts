@@ -1,13 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { silentLogger } from "../../../lib/log.ts";
-import type { Transaction } from "../../../updater/agent_upgrade/record.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
-import { fastClock, fetcherOf, PATHS, proberOf, setUpDisk } from "../crash/simulated_device.ts";
-import { SCENARIOS } from "../crash/scenarios.ts";
+import { JournalStore, type Transaction } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { FakeServiceManager } from "../../fakes/fake_service_manager.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
+import { SCENARIOS } from "../crash/scenarios.ts";
+import { fastClock, fetcherOf, PATHS, proberOf, setUpDisk } from "../crash/simulated_device.ts";
 
 /** Boot and invocation in the journal once an updater of another boot has brought the previous agent back. */
 async function idsAfterBoot(state: string, bootId: string | undefined): Promise<Partial<Transaction>> {
@@ -17,7 +16,7 @@ async function idsAfterBoot(state: string, bootId: string | undefined): Promise<
   const disk = new MemoryFileSystem();
   await setUpDisk(disk, scenario);
   const { store } = await JournalStore.open(disk, PATHS);
-  const interpreter = new Interpreter({
+  const machine = new AgentUpgradeMachine({
     record: { transaction: { ...sample, bootId: "the boot before", invocationId: "of the boot before" }, history: [] },
     store,
     context: {
@@ -34,9 +33,9 @@ async function idsAfterBoot(state: string, bootId: string | undefined): Promise<
       throw error;
     },
   });
-  (await interpreter.recover())();
-  await interpreter.settled();
-  const { transaction } = interpreter.record;
+  (await machine.recover())();
+  await machine.settled();
+  const { transaction } = machine.record;
   assertEquals(transaction?.phase, "failed");
   return { ...transaction };
 }

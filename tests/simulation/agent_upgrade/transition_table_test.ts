@@ -1,8 +1,11 @@
 import { assert, assertEquals } from "@std/assert";
-import type { Effect } from "../../../updater/agent_upgrade/effect.ts";
-import { publicPhase, recordDecoder, type UpdaterRecord } from "../../../updater/agent_upgrade/record.ts";
-import { recover } from "../../../updater/agent_upgrade/recover.ts";
-import { type Outcome, transition } from "../../../updater/agent_upgrade/transition.ts";
+import { publicPhase, recordDecoder, type UpdaterRecord } from "../../../updater/agent_upgrade/journal.ts";
+import {
+  type AgentEffect,
+  type AgentOutcome,
+  recover,
+  transition,
+} from "../../../updater/agent_upgrade/transitions.ts";
 import { SAMPLE_EVENTS, SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../../fakes/upgrade_samples.ts";
 import { assertGolden } from "../../golden/golden.ts";
 
@@ -13,7 +16,7 @@ function stateName({ transaction }: UpdaterRecord): string {
   return transaction.step === "none" ? transaction.phase : `${transaction.phase} (${transaction.step})`;
 }
 
-function effectName(effect: Effect): string {
+function effectName(effect: AgentEffect): string {
   switch (effect.kind) {
     case "SelectBinary":
     case "RestorePrevious":
@@ -25,11 +28,11 @@ function effectName(effect: Effect): string {
   }
 }
 
-function row(event: string, { record, effects }: Outcome, before: UpdaterRecord): string {
+function row(event: string, { record, effect }: AgentOutcome, before: UpdaterRecord): string {
   const name = stateName(record);
   const phase = record.transaction === null ? "" : publicPhase(record.transaction);
   const next = record === before ? "unchanged" : `${name} [${phase}]`;
-  return `  ${event.padEnd(36)}${next.padEnd(40)}${effects.map(effectName).join(", ") || "-"}`.trimEnd();
+  return `  ${event.padEnd(36)}${next.padEnd(40)}${effect ? effectName(effect) : "-"}`.trimEnd();
 }
 
 function render(): string {
@@ -42,7 +45,7 @@ function render(): string {
     const ignored: string[] = [];
     for (const [name, body] of Object.entries(SAMPLE_EVENTS)) {
       const outcome = transition(record, { ...body, atMs: LATER_MS });
-      if (outcome.record === record && outcome.effects.length === 0) ignored.push(name);
+      if (outcome.record === record && outcome.effect === undefined) ignored.push(name);
       else lines.push(row(name, outcome, record));
     }
     if (ignored.length === Object.keys(SAMPLE_EVENTS).length) lines.push("  everything is ignored");
@@ -62,16 +65,16 @@ Deno.test("a previous agent that is only slow to start is tried again, and quara
   const record = SAMPLE_RECORDS["failed (restart)"];
   assert(record);
   const after = (result: "timeout" | "watchdog") => {
-    const finding = {
+    const failure = {
       reason: "NeverReady",
       failureClass: "version",
       error: "it was not ready",
       postMortem: { stage: "start", result },
     } as const;
-    const { record: { transaction }, effects } = transition(record, { kind: "StartFailed", finding, atMs: LATER_MS });
-    return [transaction?.phase, ...effects.map(effectName)];
+    const { record: { transaction }, effect } = transition(record, { kind: "StartFailed", failure, atMs: LATER_MS });
+    return [transaction?.phase, effect?.kind];
   };
-  assertEquals([after("timeout"), after("watchdog")], [["failed", "Wait"], ["rollback-failed"]]);
+  assertEquals([after("timeout"), after("watchdog")], [["failed", "Wait"], ["rollback-failed", undefined]]);
 });
 
 Deno.test("transition() and recover() are total, and every record they make is a legal journal", () => {
@@ -88,12 +91,10 @@ Deno.test("transition() and recover() are total, and every record they make is a
   }
 });
 
-Deno.test("transition() answers an event with at most one effect, and never starts a candidate without a stop", () => {
+Deno.test("transition() never starts a candidate without a stop", () => {
   for (const [state, record] of Object.entries(SAMPLE_RECORDS)) {
     for (const body of Object.values(SAMPLE_EVENTS)) {
-      const { effects } = transition(record, { ...body, atMs: LATER_MS });
-      assert(effects.length <= 1, `${state} ${body.kind}`);
-      const [effect] = effects;
+      const { effect } = transition(record, { ...body, atMs: LATER_MS });
       if (effect?.kind === "StartService" && effect.role === "candidate") {
         assertEquals([state, body.kind], ["activating (starting)", "BinarySelected"]);
       }

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";

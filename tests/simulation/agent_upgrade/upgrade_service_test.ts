@@ -6,10 +6,12 @@ import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import type { Fetcher } from "../../../updater/agent_upgrade/ports.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
+import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
@@ -35,7 +37,7 @@ function uuidOf(index: number): string {
 interface Updater {
   readonly service: UpgradeService;
   readonly disk: MemoryFileSystem;
-  readonly interpreter: Interpreter;
+  readonly machine: AgentUpgradeMachine;
   readonly process: AgentProcess;
   readonly store: JournalStore;
   /** Fetches so far. */
@@ -74,10 +76,12 @@ async function openUpdater(held = false): Promise<Updater> {
   const onFatal = (error: unknown) => {
     throw error;
   };
-  const interpreter = new Interpreter({ record, store, context, onFatal });
+  const machine = new AgentUpgradeMachine({ record, store, context, onFatal });
   const service = new UpgradeService({
-    interpreter,
+    machine,
     journal: store,
+    lock: new Mutex(),
+    systemUpgrades: NO_SYSTEM_UPGRADES,
     fs: disk,
     paths: PATHS,
     log: silentLogger,
@@ -87,7 +91,7 @@ async function openUpdater(held = false): Promise<Updater> {
     updaterVersion: "1.0.0",
     journalUnit: services.unit,
   });
-  return { service, disk, interpreter, process, store, fetches: () => fetches, release: gate.resolve };
+  return { service, disk, machine, process, store, fetches: () => fetches, release: gate.resolve };
 }
 
 function summary(response: UpdaterResponse): string {
@@ -107,7 +111,7 @@ Deno.test("upgrade() runs an attempt once, whatever is repeated, before and afte
   // A member that this updater does not know makes it another document all the same.
   assertEquals(summary(await updater.service.upgrade(attempt, { ...attempt, note: 1 }, NEVER)), "E_UUID_REUSED");
   const { record } = await JournalStore.open(updater.disk, PATHS);
-  assertEquals(record, updater.interpreter.record);
+  assertEquals(record, updater.machine.record);
 });
 
 Deno.test("upgrade() answers every client of one attempt, refuses another as busy, and one with the UUID reused", async () => {
@@ -118,7 +122,7 @@ Deno.test("upgrade() answers every client of one attempt, refuses another as bus
   assertEquals(summary(await updater.service.upgrade(second, second, NEVER)), "E_BUSY");
   const reused = { ...attempt, targetVersion: "2.0.1" };
   assertEquals(summary(await updater.service.upgrade(reused, reused, NEVER)), "E_UUID_REUSED");
-  assertEquals((await updater.service.state()).busy, true);
+  assertEquals((await updater.service.status()).busy, true);
   updater.release();
   assertEquals((await Promise.all(clients)).map(summary), ["complete", "complete", "complete"]);
   assertEquals(updater.fetches(), 1);
@@ -133,7 +137,7 @@ Deno.test("upgrade() goes on when its client goes away", async () => {
   leaving.abort();
   assertEquals(summary(await left), "E_STOPPING");
   updater.release();
-  await updater.interpreter.idle(NEVER);
+  await updater.machine.idle(NEVER);
   assertEquals(summary(await updater.service.upgrade(attempt, attempt, NEVER)), "complete");
 });
 
@@ -167,7 +171,7 @@ Deno.test("upgrade() to a version that is selected and does not run starts it: o
     assertEquals(updater.process.running, { version: "1.0.0" });
     assertEquals([updater.fetches(), updater.process.starts.get("1.0.0")], [0, 1]);
     const previous = binaryPath(PATHS, agentVersion ?? "1.0.0");
-    assertEquals(updater.interpreter.record.transaction?.previousPath, previous);
+    assertEquals(updater.machine.record.transaction?.previousPath, previous);
   }
 });
 
@@ -195,18 +199,18 @@ Deno.test("upgrade() follows the agent's link, however it was made", async () =>
     const updater = await openUpdater();
     await updater.disk.remove(PATHS.agentLink);
     for (const [path, target] of made) await updater.disk.symlink(target, path);
-    assertEquals((await updater.service.state()).linkProblem, undefined, what);
+    assertEquals((await updater.service.status()).linkProblem, undefined, what);
     const attempt = attemptWith();
     assertEquals(summary(await updater.service.upgrade(attempt, attempt, NEVER)), "complete", what);
-    assertEquals(updater.interpreter.record.transaction?.previousPath, binaryPath(PATHS, "1.0.0"), what);
+    assertEquals(updater.machine.record.transaction?.previousPath, binaryPath(PATHS, "1.0.0"), what);
   }
 });
 
 Deno.test("a link that selects no managed binary is named, and refuses every attempt until it is corrected", async () => {
   const targets: Readonly<Record<string, string | null>> = {
-    "is not there": null,
-    "selects /opt/agent, which is not there": "/opt/agent",
-    "selects /usr/lib/harmony-fleet/agent, which is no binary": "/usr/lib/harmony-fleet/agent",
+    "does not exist": null,
+    "selects /opt/agent, which does not exist": "/opt/agent",
+    "selects /usr/lib/harmony-fleet/agent, which is not a managed binary": "/usr/lib/harmony-fleet/agent",
     "cannot be followed": PATHS.agentLink,
   };
   for (const [problem, target] of Object.entries(targets)) {
@@ -219,9 +223,9 @@ Deno.test("a link that selects no managed binary is named, and refuses every att
     assert(!refused.ok);
     assertEquals([refused.error.code, refused.error.retryable], ["E_LINK_UNUSABLE", false]);
     assertStringIncludes(refused.error.message, `${PATHS.agentLink} ${problem}`);
-    assertEquals((await updater.service.state()).linkProblem, refused.error.message);
+    assertEquals((await updater.service.status()).linkProblem, refused.error.message);
     await selectLink(updater.disk, PATHS.agentLink, binaryPath(PATHS, "1.0.0"));
-    assertEquals((await updater.service.state()).linkProblem, undefined);
+    assertEquals((await updater.service.status()).linkProblem, undefined);
     assertEquals(summary(await updater.service.upgrade(attempt, attempt, NEVER)), "complete");
   }
 });
@@ -260,11 +264,11 @@ Deno.test("the journal remembers as many attempts as its limit says: they never 
   for (const attempt of attempts) {
     assertEquals(summary(await updater.service.upgrade(attempt, attempt, NEVER)), "complete");
   }
-  const remembered = updater.interpreter.record.history.map(({ attemptId }) => attemptId);
+  const remembered = updater.machine.record.history.map(({ attemptId }) => attemptId);
   assertEquals(remembered, attempts.slice(1).map(({ attemptId }) => attemptId));
   const [, second] = attempts;
   assert(second !== undefined);
-  const before = updater.interpreter.record;
+  const before = updater.machine.record;
   assertEquals(summary(await updater.service.upgrade(second, second, NEVER)), "complete");
-  assertEquals(updater.interpreter.record, before);
+  assertEquals(updater.machine.record, before);
 });

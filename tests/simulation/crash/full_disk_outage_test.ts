@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { JOURNAL_RESERVE_SLOTS } from "../../../contracts/limits.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
@@ -42,7 +42,7 @@ Deno.test("a full disk and an outage that is told in ever other words do not use
   };
   const { store, record } = await JournalStore.open(disk, PATHS);
   const fatal: unknown[] = [];
-  const interpreter = new Interpreter({
+  const machine = new AgentUpgradeMachine({
     record,
     store,
     context: {
@@ -57,7 +57,7 @@ Deno.test("a full disk and an outage that is told in ever other words do not use
     onFatal: (error) => fatal.push(error),
   });
   const attempt = attemptOf(scenario);
-  await interpreter.take({
+  await machine.dispatch({
     kind: "AttemptAccepted",
     attempt,
     digest: sha256Hex(new Uint8Array()),
@@ -65,7 +65,7 @@ Deno.test("a full disk and an outage that is told in ever other words do not use
     targetPath: binaryPath(PATHS, "2.0.0"),
     alreadySelected: false,
   });
-  await interpreter.settled();
+  await machine.settled();
   assertEquals(fatal, []);
   assertEquals([await phaseOn(disk), process.running?.version], ["failed", "1.0.0"]);
   assert(!store.reserveComplete, "the transitions themselves come from the reserve");

@@ -7,8 +7,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { UpgradePhase } from "../../../contracts/agent_upgrade.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
-import { publicPhase } from "../../../updater/agent_upgrade/record.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import { JournalStore, publicPhase } from "../../../updater/agent_upgrade/journal.ts";
 import { PATHS, type Scenario } from "./simulated_device.ts";
 import { type AgentProcess, readAgent } from "./simulated_service.ts";
 

@@ -4,11 +4,10 @@
  * @module
  */
 import { createLogger } from "../../../lib/log.ts";
-import { updaterStateOf } from "../../../updater/agent_upgrade/projection.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
-import type { RepairResponse } from "../../../updater/repair/repair_protocol.ts";
-import { RepairService } from "../../../updater/repair/repair_service.ts";
+import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
 import { gatedFileSystem } from "./gated_file_system.ts";
 import { fastClock, fetcherOf, type LifeOptions, PATHS, proberOf } from "./simulated_device.ts";
 import { SimulatedService } from "./simulated_service.ts";
@@ -24,7 +23,7 @@ export async function repair(options: Omit<LifeOptions, "send">, version: string
   const fs = gatedFileSystem(disk, gate);
   const services = new SimulatedService(disk, PATHS.agentLink, process, gate);
   const { store, record } = await JournalStore.open(fs, PATHS);
-  const interpreter = new Interpreter({
+  const machine = new AgentUpgradeMachine({
     record,
     store,
     context: {
@@ -40,8 +39,8 @@ export async function repair(options: Omit<LifeOptions, "send">, version: string
       throw error;
     },
   });
-  const facts = { updaterVersion: "1.0.0", capabilities: ["https"], journalUnit: services.unit, admitting: false };
-  const state = () => Promise.resolve(updaterStateOf(interpreter.record, facts));
-  const service = new RepairService({ interpreter, services, fs, paths: PATHS, state });
+  const facts = { updaterVersion: "1.0.0", capabilities: ["https"], journalUnit: services.unit };
+  const state = () => Promise.resolve(updaterStateOf(machine.record, facts));
+  const service = new RepairService({ machine, services, fs, paths: PATHS, state });
   return await service.handle({ request: "select", version });
 }

@@ -1,5 +1,5 @@
 /**
- * A device whose disk and processes are simulated, and whose updater is the real one: journal store, interpreter,
+ * A device whose disk and processes are simulated, and whose updater is the real one: journal store, machine,
  * candidate and admission. One *life* is the updater's process from its start until it is killed or has nothing to do.
  *
  * @module
@@ -13,11 +13,12 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { createLogger, type Logger } from "../../../lib/log.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
+import { isActive, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import type { Fetcher, Prober } from "../../../updater/agent_upgrade/ports.ts";
-import { isActive } from "../../../updater/agent_upgrade/record.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
+import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 import { type Gate, gatedFileSystem } from "./gated_file_system.ts";
@@ -187,17 +188,19 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
       clock,
       log: QUIET,
     };
-    const interpreter = new Interpreter({ record, store, context, onFatal });
-    const proceed = await interpreter.recover();
+    const machine = new AgentUpgradeMachine({ record, store, context, onFatal });
+    const proceed = await machine.recover();
     // READY: a booted system starts the unit now, beside what the updater still has to do.
     if (boot) await services.boot();
     proceed();
-    await interpreter.settled();
+    await machine.settled();
     let response: UpdaterResponse | undefined;
-    if (send && !isActive(interpreter.record)) {
+    if (send && !isActive(machine.record)) {
       const service = new UpgradeService({
-        interpreter,
+        machine,
         journal: store,
+        lock: new Mutex(),
+        systemUpgrades: NO_SYSTEM_UPGRADES,
         fs,
         paths: PATHS,
         log: QUIET,
@@ -209,7 +212,7 @@ export function live(options: LifeOptions, killed: Promise<void> = new Promise((
       });
       const attempt = attemptOf(scenario);
       response = await service.upgrade(attempt, attempt, new AbortController().signal);
-      await interpreter.settled();
+      await machine.settled();
     }
     await store.refillReserve();
     return response === undefined ? { kind: "idle" } : { kind: "idle", response };

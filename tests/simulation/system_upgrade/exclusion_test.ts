@@ -1,12 +1,11 @@
 import { assert, assertEquals } from "@std/assert";
 import { silentLogger } from "../../../lib/log.ts";
-import { AdmissionLock } from "../../../updater/machine/admission_lock.ts";
-import { admit } from "../../../updater/agent_upgrade/admission.ts";
-import { EMPTY_RECORD } from "../../../updater/agent_upgrade/record.ts";
+import { EMPTY_RECORD } from "../../../updater/agent_upgrade/journal.ts";
+import { admit } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
 import { EMPTY_LEDGER, type Ledger } from "../../../updater/system_upgrade/ledger.ts";
+import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { UpgradeRunner } from "../../../updater/system_upgrade/upgrade_runner.ts";
-import type { StepContext } from "../../../updater/system_upgrade/execute_step.ts";
 import { FIRST_BOOT, LEDGER_START_MS, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 
@@ -15,11 +14,11 @@ function never(): Promise<never> {
 }
 
 /** A part whose first step never ends. */
-function service(lock: AdmissionLock, agentSide: { active: boolean; quarantined: boolean }) {
+function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean }) {
   const stored: Ledger[] = [];
   const context: StepContext = {
     packages: {
-      look: never,
+      inspect: never,
       refresh: never,
       simulate: never,
       download: never,
@@ -31,28 +30,32 @@ function service(lock: AdmissionLock, agentSide: { active: boolean; quarantined:
     host: { spaces: never, isRebootDue: never, reboot: never },
   };
   const clock = { nowMs: () => LEDGER_START_MS };
-  const store = { store: (ledger: Ledger) => Promise.resolve(void stored.push(ledger)) };
+  const store = {
+    reserveComplete: true,
+    refillReserve: never,
+    store: (ledger: Ledger) => Promise.resolve(void stored.push(ledger)),
+  };
   const onFatal = (error: unknown) => {
     throw error;
   };
-  const runner = new UpgradeRunner({ ledger: EMPTY_LEDGER, store, context, clock, log: silentLogger, onFatal });
   const upgrades = new SystemUpgradeService({
-    runner,
-    ledger: { reserveComplete: true },
+    record: EMPTY_LEDGER,
+    store,
+    context,
+    onFatal,
     lock,
     agentSide: () => agentSide,
     deviceId: "device-1",
     boot: FIRST_BOOT,
     clock,
     log: silentLogger,
-    stopping: () => false,
   });
   return { upgrades, stored };
 }
 
 Deno.test("a system upgrade and an agent upgrade exclude one another", async () => {
   const agentSide = { active: true, quarantined: false };
-  const { upgrades } = service(new AdmissionLock(), agentSide);
+  const { upgrades } = service(new Mutex(), agentSide);
   const attempt = sampleSystemAttempt();
   const busy = await upgrades.request(attempt, attempt);
   assert(!busy.ok);
@@ -68,7 +71,7 @@ Deno.test("a system upgrade and an agent upgrade exclude one another", async () 
 });
 
 Deno.test("two attempts that come at the same moment: one runs, and the other is busy", async () => {
-  const { upgrades, stored } = service(new AdmissionLock(), { active: false, quarantined: false });
+  const { upgrades, stored } = service(new Mutex(), { active: false, quarantined: false });
   const attempts = [1, 2].map((index) => sampleSystemAttempt({ attemptId: runUid(index) }));
   const answers = await Promise.all(attempts.map((attempt) => upgrades.request(attempt, attempt)));
   assertEquals(answers.map((answer) => answer.ok ? answer.status.phase : answer.refusal.code), ["checking", "E_BUSY"]);
@@ -76,7 +79,7 @@ Deno.test("two attempts that come at the same moment: one runs, and the other is
 });
 
 Deno.test("while an attempt of the other kind is being admitted, a request waits for its end", async () => {
-  const lock = new AdmissionLock();
+  const lock = new Mutex();
   const agentSide = { active: false, quarantined: false };
   const { upgrades } = service(lock, agentSide);
   const admission = Promise.withResolvers<void>();

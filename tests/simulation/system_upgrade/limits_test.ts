@@ -19,10 +19,9 @@ import {
 import type { PackageGroup } from "../../../contracts/system_upgrade.ts";
 import { encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { executeStep } from "../../../updater/system_upgrade/execute_step.ts";
-import { type Ledger, ledgerDecoder, type LedgerEntry } from "../../../updater/system_upgrade/ledger.ts";
-import { statusOfRun } from "../../../updater/system_upgrade/upgrade_status.ts";
-import { upgradeTransition } from "../../../updater/system_upgrade/upgrade_transition.ts";
+import { type Ledger, ledgerDecoder, type LedgerEntry, statusOfRun } from "../../../updater/system_upgrade/ledger.ts";
+import { executeStep } from "../../../updater/system_upgrade/machine.ts";
+import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
 import { bytesOf } from "../../fakes/agent_samples.ts";
 import { FakeClock } from "../../fakes/fake_clock.ts";
 import {
@@ -123,7 +122,7 @@ Deno.test("the ledger's reserve is enough for every write from the first change 
     { kind: "PackagesAudited" },
   ] as const;
   for (const body of events) {
-    const next: Ledger = upgradeTransition(ledger, { ...body, atMs: LEDGER_START_MS }).ledger;
+    const next: Ledger = upgradeTransition(ledger, { ...body, atMs: LEDGER_START_MS }).record;
     assert(next !== ledger, body.kind);
     ledger = next;
     if (ledger.run?.touched === true) writes++;
@@ -138,7 +137,7 @@ async function simulatedUpgrade(packages: readonly { readonly name: string }[]):
   const plan = { upgraded: packages, installed: [], removed: [], kept: [], keptCount: 0 };
   const simulate = () => Promise.resolve({ ok: true, value: { plan, archiveBytes: 0, downloadBytes: 0 } } as const);
   const manager = {
-    look: never,
+    inspect: never,
     refresh: never,
     simulate,
     download: never,

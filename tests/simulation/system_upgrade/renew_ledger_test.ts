@@ -5,13 +5,11 @@ import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { AdmissionLock } from "../../../updater/machine/admission_lock.ts";
-import { renewLedgerCommand } from "../../../updater/commands/renew_ledger.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
-import { openSystemUpgrades } from "../../../updater/system_upgrade/open_system_upgrades.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
+import { renewLedgerCommand } from "../../../updater/repair/replace_records.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import type { PackageManager, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
-import type { SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { fastClock } from "../crash/simulated_device.ts";
+import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
 import {
   accepted,
@@ -21,6 +19,7 @@ import {
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
 } from "../../fakes/ledger_samples.ts";
+import { fastClock } from "../crash/simulated_device.ts";
 
 const NOW_MS = LEDGER_START_MS + 60_000;
 
@@ -35,7 +34,7 @@ async function onDisk(test: (paths: ReturnType<typeof managedPaths>) => Promise<
 
 const NOTHING = (): Promise<never> => Promise.reject(new RangeError("nothing runs in this test"));
 const PACKAGES: PackageManager = {
-  look: NOTHING,
+  inspect: NOTHING,
   refresh: NOTHING,
   simulate: NOTHING,
   download: NOTHING,
@@ -49,21 +48,19 @@ const HOST: UpgradeHost = { spaces: NOTHING, isRebootDue: NOTHING, reboot: NOTHI
 type Parts = Parameters<typeof openSystemUpgrades>[0];
 
 async function opened(paths: ReturnType<typeof managedPaths>, parts: Partial<Parts> = {}): Promise<SystemUpgrades> {
-  const { upgrades } = await openSystemUpgrades({
+  return await openSystemUpgrades({
     fs: osFileSystem,
     paths,
     clock: fastClock(),
     log: silentLogger,
     deviceId: "device-1",
-    lock: new AdmissionLock(),
+    lock: new Mutex(),
     agentSide: () => ({ active: false, quarantined: false }),
-    stopping: () => false,
     onFatal: () => {},
     context: { packages: PACKAGES, host: HOST },
     boot: FIRST_BOOT,
     ...parts,
   });
-  return upgrades;
 }
 
 Deno.test("a ledger that cannot be trusted keeps system upgrades off and says so; renewed, it refuses what may have run", () =>

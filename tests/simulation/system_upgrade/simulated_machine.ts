@@ -8,10 +8,12 @@
 import { type ManagedPaths, managedPaths } from "../../../contracts/managed_paths.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { AdmissionLock } from "../../../updater/machine/admission_lock.ts";
-import { openSystemUpgrades } from "../../../updater/system_upgrade/open_system_upgrades.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
 import type { PackageManager, StepResult, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
-import type { SystemUpgradeAnswer } from "../../../updater/system_upgrade/system_upgrade_service.ts";
+import {
+  openSystemUpgrades,
+  type SystemUpgradeAnswer,
+} from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { type Gate, gatedFileSystem } from "../crash/gated_file_system.ts";
@@ -81,7 +83,7 @@ const FINE: StepResult = { ok: true, value: undefined };
 const KERNEL = "6.1.0-28";
 
 function failing(reason: "UpgradeFailed" | "RebootRefused"): StepResult<never> {
-  return { ok: false, finding: { reason, failureClass: "policy", error: "it was made to fail" } };
+  return { ok: false, failure: { reason, failureClass: "policy", error: "it was made to fail" } };
 }
 
 function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): PackageManager {
@@ -99,7 +101,7 @@ function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): Pa
     return fails === true ? failing("UpgradeFailed") : FINE;
   };
   return {
-    look: () =>
+    inspect: () =>
       Promise.resolve({ ok: true, value: { readOnly: [], unfinished: machine.unfinished ? ["lab-app"] : [] } }),
     refresh: () => Promise.resolve(FINE),
     simulate: () => {
@@ -178,15 +180,14 @@ export function liveOnMachine(life: MachineLife, killed: Promise<void> = new Pro
       clock: fastClock(),
       log: silentLogger,
       deviceId: ATTEMPT.deviceId,
-      lock: new AdmissionLock(),
+      lock: new Mutex(),
       agentSide: () => ({ active: false, quarantined: false }),
-      stopping: () => false,
       onFatal: (error) => ended.resolve({ kind: "fatal", error }),
       context: { packages: packagesOf(machine, scenario, gate), host },
       boot: { bootId: `boot-${machine.boot}`, kernel: KERNEL },
     });
     opened.proceed();
-    const answer = send ? await opened.upgrades.request(ATTEMPT, ATTEMPT) : undefined;
+    const answer = send ? await opened.request(ATTEMPT, ATTEMPT) : undefined;
     await opened.settled();
     await opened.refillReserve();
     return answer === undefined ? { kind: "idle" } : { kind: "idle", answer };

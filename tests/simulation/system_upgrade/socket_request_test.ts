@@ -3,21 +3,20 @@ import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
-import { AdmissionLock } from "../../../updater/machine/admission_lock.ts";
-import { isActive } from "../../../updater/agent_upgrade/record.ts";
-import { Interpreter } from "../../../updater/agent_upgrade/interpreter.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal_store.ts";
-import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
-import { openSystemUpgrades } from "../../../updater/system_upgrade/open_system_upgrades.ts";
-import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
+import { isActive, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { fastClock, fetcherOf, PATHS, proberOf, runningAgent, setUpDisk } from "../crash/simulated_device.ts";
-import { SCENARIOS } from "../crash/scenarios.ts";
-import { SimulatedService } from "../crash/simulated_service.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
+import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
+import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
+import { openSystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 import { FIRST_BOOT, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
+import { SCENARIOS } from "../crash/scenarios.ts";
+import { fastClock, fetcherOf, PATHS, proberOf, runningAgent, setUpDisk } from "../crash/simulated_device.ts";
+import { SimulatedService } from "../crash/simulated_service.ts";
 
 /** An updater behind its real socket, whose upgrade of the system waits until a test lets it go on. */
 async function withUpdater(
@@ -40,8 +39,8 @@ async function withUpdater(
   };
   const common = { fs: disk, paths: PATHS, clock, log };
   const context = { ...common, fetcher: fetcherOf(scenario), prober: proberOf(scenario), services };
-  const interpreter = new Interpreter({ record, store, context, onFatal });
-  const lock = new AdmissionLock();
+  const machine = new AgentUpgradeMachine({ record, store, context, onFatal });
+  const lock = new Mutex();
   const upgrading = Promise.withResolvers<StepResult>();
   const fine = () => Promise.resolve({ ok: true, value: undefined } as const);
   const plan = {
@@ -55,13 +54,12 @@ async function withUpdater(
     ...common,
     deviceId: "device-1",
     lock,
-    agentSide: () => ({ active: isActive(interpreter.record), quarantined: false }),
-    stopping: () => false,
+    agentSide: () => ({ active: isActive(machine.record), quarantined: false }),
     onFatal,
     boot: FIRST_BOOT,
     context: {
       packages: {
-        look: () => Promise.resolve({ ok: true, value: { readOnly: [], unfinished: [] } }),
+        inspect: () => Promise.resolve({ ok: true, value: { readOnly: [], unfinished: [] } }),
         refresh: fine,
         simulate: () => Promise.resolve({ ok: true, value: { plan, archiveBytes: 7, downloadBytes: 7 } }),
         download: fine,
@@ -79,14 +77,14 @@ async function withUpdater(
   });
   const service = new UpgradeService({
     ...common,
-    interpreter,
+    machine,
     journal: store,
     deviceId: "device-1",
     arch: "x86_64",
     schemes: ["https"],
     updaterVersion: "1.0.0",
     lock,
-    systemUpgrades: system.upgrades,
+    systemUpgrades: system,
   });
   const stop = new AbortController();
   const path = `${directory}/updater.sock`;
@@ -96,7 +94,7 @@ async function withUpdater(
     log,
     signal: stop.signal,
     handlers: {
-      status: () => Promise.resolve(service.state()),
+      status: () => Promise.resolve(service.status()),
       upgrade: (attempt, document, signal) => service.upgrade(attempt, document, signal),
       systemUpgrade: (attempt, document) => service.systemUpgrade(attempt, document),
     },
@@ -140,7 +138,7 @@ Deno.test("over the socket: an attempt is answered once it is durable, shown in 
     const again = await ask({ request: "system-upgrade", attempt });
     assertEquals(again.ok && again.systemUpgrade?.phase, "upgrading");
     assertEquals(codeOf(await ask({ request: "system-upgrade", attempt: { ...attempt, note: 1 } })), "E_UUID_REUSED");
-    goOn({ ok: false, finding: { reason: "UpgradeFailed", failureClass: "policy", error: "E: it broke" } });
+    goOn({ ok: false, failure: { reason: "UpgradeFailed", failureClass: "policy", error: "E: it broke" } });
     await waitUntil("the end", async () => (await status())?.systemUpgrade?.reason === "UpgradeFailed");
     assertEquals((await status())?.busy, false);
     const ended = await ask({ request: "system-upgrade", attempt });

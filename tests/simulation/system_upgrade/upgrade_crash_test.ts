@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { isTerminalSystemPhase } from "../../../contracts/system_upgrade.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
-import { LedgerStore } from "../../../updater/system_upgrade/ledger_store.ts";
+import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { countingGate, killingGate, type KillPoint } from "../crash/killing_gate.ts";
 import type { Gate } from "../crash/gated_file_system.ts";
 import type { MemoryFileSystem } from "../../fakes/memory_file_system.ts";

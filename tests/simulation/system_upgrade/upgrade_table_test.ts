@@ -1,16 +1,18 @@
 import { assert, assertEquals } from "@std/assert";
 import { isTerminalSystemPhase, systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
-import { isUpgrading, type Ledger, ledgerDecoder } from "../../../updater/system_upgrade/ledger.ts";
-import { recoverRun } from "../../../updater/system_upgrade/recover_run.ts";
-import { statusOfRun } from "../../../updater/system_upgrade/upgrade_status.ts";
-import type { UpgradeEffect } from "../../../updater/system_upgrade/upgrade_effect.ts";
-import { type UpgradeOutcome, upgradeTransition } from "../../../updater/system_upgrade/upgrade_transition.ts";
+import { isUpgrading, type Ledger, ledgerDecoder, statusOfRun } from "../../../updater/system_upgrade/ledger.ts";
+import {
+  recoverRun,
+  type SystemEffect,
+  type SystemOutcome,
+  upgradeTransition,
+} from "../../../updater/system_upgrade/transitions.ts";
 import { FIRST_BOOT, LEDGER_EVENTS, LEDGER_START_MS, NEXT_BOOT, SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
 import { assertGolden } from "../../golden/golden.ts";
 
 const LATER_MS = LEDGER_START_MS + 10_000;
 
-function effectName(effect: UpgradeEffect): string {
+function effectName(effect: SystemEffect): string {
   return effect.kind === "UpgradePackages" && effect.mayRemove ? `${effect.kind} (may remove)` : effect.kind;
 }
 
@@ -26,9 +28,9 @@ function stateName({ run, rebootOwedBootId }: Ledger): string {
   return flat.length === 0 ? run.phase : `${run.phase} (${flat.join(", ")})`;
 }
 
-function row(event: string, { ledger, effects }: UpgradeOutcome, before: Ledger): string {
+function row(event: string, { record: ledger, effect }: SystemOutcome, before: Ledger): string {
   const next = ledger === before ? "unchanged" : stateName(ledger);
-  return `  ${event.padEnd(40)}${next.padEnd(44)}${effects.map(effectName).join(", ") || "-"}`.trimEnd();
+  return `  ${event.padEnd(40)}${next.padEnd(44)}${effect ? effectName(effect) : "-"}`.trimEnd();
 }
 
 function render(): string {
@@ -41,7 +43,7 @@ function render(): string {
     let rows = 0;
     for (const [name, body] of Object.entries(LEDGER_EVENTS)) {
       const outcome = upgradeTransition(ledger, { ...body, atMs: LATER_MS });
-      if (outcome.ledger === ledger && outcome.effects.length === 0) continue;
+      if (outcome.record === ledger && outcome.effect === undefined) continue;
       lines.push(row(name, outcome, ledger));
       rows++;
     }
@@ -64,10 +66,10 @@ function* everyLedger(): Generator<readonly [name: string, ledger: Ledger]> {
   for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
     yield [state, ledger];
     for (const boot of [FIRST_BOOT, NEXT_BOOT]) {
-      yield [`${state}, recovered`, recoverRun(ledger, boot, LATER_MS).ledger];
+      yield [`${state}, recovered`, recoverRun(ledger, boot, LATER_MS).record];
     }
     for (const [name, body] of Object.entries(LEDGER_EVENTS)) {
-      yield [`${state}, ${name}`, upgradeTransition(ledger, { ...body, atMs: LATER_MS }).ledger];
+      yield [`${state}, ${name}`, upgradeTransition(ledger, { ...body, atMs: LATER_MS }).record];
     }
   }
 }
@@ -93,21 +95,21 @@ Deno.test("a second boot after the upgrade, by a watchdog or for new firmware, l
   const third = { bootId: "boot-3", kernel: NEXT_BOOT.kernel };
   for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
     if (ledger.run?.phase !== "rebooting") continue;
-    const { ledger: done } = recoverRun(ledger, NEXT_BOOT, LATER_MS);
+    const { record: done } = recoverRun(ledger, NEXT_BOOT, LATER_MS);
     // The updater saw both boots.
     const again = recoverRun(done, third, LATER_MS + 60_000);
-    assertEquals([again.ledger, again.effects], [done, []], state);
+    assertEquals([again.record, again.effect], [done, undefined], state);
     // The first one ended before the updater had started.
-    const { run } = recoverRun(ledger, third, LATER_MS).ledger;
+    const { run } = recoverRun(ledger, third, LATER_MS).record;
     assertEquals([run?.phase, run?.summary.bootIdAfter], ["succeeded", "boot-3"], state);
   }
 });
 
 Deno.test("success needs the record and another boot, or nothing that asks for one", () => {
   for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
-    const same = recoverRun(ledger, FIRST_BOOT, LATER_MS).ledger;
+    const same = recoverRun(ledger, FIRST_BOOT, LATER_MS).record;
     if (isUpgrading(ledger)) assert(isUpgrading(same), `${state}: ended by a restart of the updater`);
-    const { run } = recoverRun(ledger, NEXT_BOOT, LATER_MS).ledger;
+    const { run } = recoverRun(ledger, NEXT_BOOT, LATER_MS).record;
     if (!isUpgrading(ledger)) continue;
     assertEquals(run?.phase, ledger.run?.phase === "rebooting" ? "succeeded" : "failed", state);
     assertEquals(run?.summary.bootIdAfter, NEXT_BOOT.bootId, state);

@@ -7,7 +7,7 @@
 import { FleetError } from "../../../contracts/errors.ts";
 import { PROBE_OUTPUT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
-import type { CandidateRunner } from "../../agent_upgrade/candidate_runner.ts";
+import type { CandidateRunner } from "../../agent_upgrade/ports.ts";
 import { currentBootId } from "../processes.ts";
 import { runBounded, type RunOutcome } from "../run_bounded.ts";
 import { signalName } from "./job_outcome.ts";

@@ -19,7 +19,7 @@ import {
   writableCommand,
 } from "./apt_commands.ts";
 import { parseKernels, removableKernels } from "../kernel_packages.ts";
-import { parseSimulation } from "../parse_simulation.ts";
+import { parseSimulation } from "./parse_output.ts";
 
 const ALL: readonly CommandWords[] = [
   refreshCommand(),

@@ -1,8 +1,10 @@
 /**
- * The adapter of {@link PackageManager} for apt, dpkg and systemd.
+ * The {@link PackageManager} adapter for apt, dpkg and systemd.
  *
  * @module
  */
+import { errorText, isFleetError } from "../../../contracts/errors.ts";
+import { bounded } from "../../../contracts/formats.ts";
 import {
   APT_DOWNLOAD_TIMEOUT_MS,
   APT_FETCH_RETRY_MS,
@@ -15,26 +17,16 @@ import {
   KERNELS_TIMEOUT_MS,
   POST_MORTEM_LINES_MAX,
 } from "../../../contracts/limits.ts";
-import { errorText, isFleetError } from "../../../contracts/errors.ts";
-import { bounded } from "../../../contracts/formats.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
+import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
-import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Logger } from "../../../lib/log.ts";
+import type { UpdaterBounds } from "../../config.ts";
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
-import { type UpgradeFinding, upgradeFinding } from "../ledger.ts";
-import { configureUnit, kernelsUnit, upgradeUnit } from "../upgrade_status.ts";
 import { oldKernels, parseKernels, removableKernels } from "../kernel_packages.ts";
-import { parseAudit } from "../parse_audit.ts";
-import {
-  parseArchives,
-  parseSimulation,
-  parseUnmet,
-  type PlannedArchive,
-  type UpgradePlan,
-} from "../parse_simulation.ts";
+import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../ledger.ts";
 import type { PackageChange, PackageManager, PackageState, SimulatedUpgrade, StepResult } from "../ports.ts";
 import {
   ARCHIVES,
@@ -55,20 +47,17 @@ import {
   writableCommand,
 } from "./apt_commands.ts";
 import { runChange } from "./change_unit.ts";
-import { type CommandFailure, findingOf } from "./command_report.ts";
-import { type AptStep, isWorthRepeating, onlyHooksFailed } from "./judge_failure.ts";
+import { type AptStep, type CommandFailure, failureOf, isWorthRepeating, onlyHooksFailed } from "./judge_failure.ts";
+import {
+  parseArchives,
+  parseAudit,
+  parseSimulation,
+  parseUnmet,
+  type PlannedArchive,
+  type UpgradePlan,
+} from "./parse_output.ts";
 import type { UnitCommand } from "./unit_command.ts";
 
-/** Bounds of apt, in ms; each can be lowered below its limit only. */
-export interface AptBounds {
-  readonly aptRefreshTimeoutMs?: number;
-  readonly aptFetchRetryMs?: number;
-  readonly aptDownloadTimeoutMs?: number;
-  readonly aptUpgradeTimeoutMs?: number;
-  readonly aptLockTimeoutMs?: number;
-}
-
-/** What the adapter is made of. */
 export interface AptPackageManagerOptions {
   readonly fs: FileSystem;
   readonly paths: Pick<ManagedPaths, "systemUpgradeDirectory">;
@@ -76,22 +65,22 @@ export interface AptPackageManagerOptions {
   readonly log: Logger;
   readonly tool: SystemTool;
   readonly command: UnitCommand;
-  readonly bounds?: AptBounds;
+  readonly bounds?: UpdaterBounds;
 }
 
 const STATE_MODE = 0o700;
-/** What apt exits with when it says why. */
+/** apt's exit code for an error that it has reported. */
 const APT_FAILED = 100;
 
 function done<T>(value: T): StepResult<T> {
   return { ok: true, value };
 }
 
-function lost(finding: UpgradeFinding): StepResult<never> {
-  return { ok: false, finding };
+function failed(failure: UpgradeFailure): StepResult<never> {
+  return { ok: false, failure };
 }
 
-class AptPackageManager implements PackageManager {
+export class AptPackageManager implements PackageManager {
   readonly #options: AptPackageManagerOptions;
   readonly #lockTimeoutMs: number;
 
@@ -100,31 +89,31 @@ class AptPackageManager implements PackageManager {
     this.#lockTimeoutMs = loweredBound(APT_LOCK_TIMEOUT_MS, options.bounds?.aptLockTimeoutMs);
   }
 
-  async look(signal: AbortSignal, { waits = false } = {}): Promise<StepResult<PackageState>> {
+  async inspect(signal: AbortSignal, { waits = false } = {}): Promise<StepResult<PackageState>> {
     const { bounds, clock } = this.#options;
     const endMs = clock.monotonicMs() + (waits ? this.#lockTimeoutMs : 0);
     for (;;) {
-      const result = await this.#look(signal);
+      const result = await this.#inspect(signal);
       const isOver = !result.ok || result.value.unfinished.length === 0 || clock.monotonicMs() >= endMs;
       if (isOver) return result;
       await clock.sleep(loweredBound(APT_FETCH_RETRY_MS, bounds?.aptFetchRetryMs), signal);
     }
   }
 
-  async #look(signal: AbortSignal): Promise<StepResult<PackageState>> {
+  async #inspect(signal: AbortSignal): Promise<StepResult<PackageState>> {
     const { command } = this.#options;
     const writable = await command(writableCommand(), APT_LOOK_TIMEOUT_MS, signal);
-    if (!writable.succeeded) return this.#failed("look", writable, signal);
+    if (!writable.succeeded) return this.#failed("inspect", writable, signal);
     const readOnly = writable.stdout.split("\n").filter((line) => line.startsWith("/"));
     const audit = await command(auditCommand(), APT_LOOK_TIMEOUT_MS, signal);
     return audit.succeeded
       ? done({ readOnly, unfinished: parseAudit(audit.stdout) })
-      : this.#failed("look", audit, signal);
+      : this.#failed("inspect", audit, signal);
   }
 
   async refresh(signal: AbortSignal): Promise<StepResult> {
     const result = await this.#fetch("refresh", refreshCommand(), this.#refreshTimeoutMs, signal);
-    // What runs have fetched that never came to their end must not add up; what is still current need not come again.
+    // Archives from unfinished runs must not pile up, but current ones are worth keeping.
     if (result.ok) await this.#clean("outdated", signal);
     return result;
   }
@@ -135,38 +124,37 @@ class AptPackageManager implements PackageManager {
     if (!run.succeeded) return this.#failed("simulate", run, signal);
     const plan = parseSimulation(run.stdout);
     if (plan === null) return this.#failed("simulate", run, signal);
-    const problem = await this.#lostByMending(plan, signal);
+    const problem = await this.#checkBrokenRemovals(plan, signal);
     if (problem !== undefined) return problem;
     const archives = await command(listArchivesCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!archives.succeeded) return this.#failed("simulate", archives, signal);
     return done({ plan, ...await this.#sizesOf(parseArchives(archives.stdout)) });
   }
 
-  /** What an interrupted run has fetched need not come again, and is unpacked all the same. */
+  /** Cached archives need no download, but still need space to unpack. */
   async #sizesOf(archives: readonly PlannedArchive[]): Promise<Omit<SimulatedUpgrade, "plan">> {
     let [archiveBytes, downloadBytes] = [0, 0];
     for (const { fileName, sizeBytes } of archives) {
-      const there = await this.#options.fs.stat(`${ARCHIVES}/${fileName}`);
+      const cached = await this.#options.fs.stat(`${ARCHIVES}/${fileName}`);
       archiveBytes += sizeBytes;
-      if (there?.sizeBytes !== sizeBytes) downloadBytes += sizeBytes;
+      if (cached?.sizeBytes !== sizeBytes) downloadBytes += sizeBytes;
     }
     return { archiveBytes, downloadBytes };
   }
 
   /**
-   * Where the sources lack the other half of an interrupted upgrade, apt mends what is left of it by removing it. A mirror in
-   * the middle of a sync must not cost a device its packages: a later index has both.
+   * If no source has the other half of an interrupted upgrade, apt fixes the dependency by removing the package. Refuse
+   * that: the mirror may just be syncing, and a later index will have both.
    */
-  async #lostByMending({ removed }: UpgradePlan, signal: AbortSignal): Promise<StepResult<never> | undefined> {
+  async #checkBrokenRemovals({ removed }: UpgradePlan, signal: AbortSignal): Promise<StepResult<never> | undefined> {
     if (removed.length === 0) return undefined;
     const run = await this.#options.command(checkCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
     const unmet = parseUnmet(run.stdout);
     if (!run.succeeded && unmet.length === 0) return this.#failed("simulate", run, signal);
     const name = removed.find((one) => unmet.includes(one.name))?.name;
     if (name === undefined) return undefined;
-    const error =
-      `${name} lacks what it needs since an earlier upgrade, no source has it, and apt would remove ${name}`;
-    return lost(upgradeFinding("SimulationFailed", error));
+    const error = `apt would remove ${name}: an earlier upgrade left it with a dependency that no source provides`;
+    return failed(upgradeFailure("SimulationFailed", error));
   }
 
   download(signal: AbortSignal): Promise<StepResult> {
@@ -175,13 +163,13 @@ class AptPackageManager implements PackageManager {
   }
 
   async configure(attemptId: string, signal: AbortSignal): Promise<StepResult> {
-    const unit = configureUnit(attemptId);
+    const unit = `fleet-system-upgrade-configure-${attemptId}.service`;
     const result = await this.#change("configure", attemptId, unit, configureCommand(this.#lockTimeoutS), signal);
     if (!result.ok) {
       await this.#options.command(settleCommand(), APT_LOOK_TIMEOUT_MS, signal);
-      this.#options.log.warn("packages of an earlier run are left to the upgrade", {
+      this.#options.log.warn("pending packages not configured; the upgrade will retry them", {
         unit,
-        error: result.finding.error,
+        error: result.failure.error,
       });
     }
     return result;
@@ -191,26 +179,26 @@ class AptPackageManager implements PackageManager {
     const unit = upgradeUnit(attemptId);
     const words = upgradeCommand(this.#lockTimeoutS, mayRemove);
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
-    // Its archives could keep the next run from beginning. Its result stays: the ledger does not have it yet.
+    // Leftover archives could fail the next run's space check. The result file stays until the ledger has it.
     if (!result.ok) await this.#clean("all", signal);
     return result;
   }
 
   async removeOldKernels(attemptId: string, signal: AbortSignal): Promise<void> {
     const { log } = this.#options;
-    const unit = kernelsUnit(attemptId);
+    const unit = `fleet-system-upgrade-kernels-${attemptId}.service`;
     try {
       const names = await this.#unusedKernels(signal);
       if (names.length === 0) return;
       const words = removeCommand(this.#lockTimeoutS, names);
       const result = await this.#change("upgrade", attemptId, unit, words, signal, KERNELS_TIMEOUT_MS);
       if (result.ok) log.info("old kernels removed", { packages: names, unit });
-      else log.warn("old kernels not removed", { packages: names, unit, error: result.finding.error });
-      // It has ended: whoever comes next looks anew.
+      else log.warn("old kernels not removed", { packages: names, unit, error: result.failure.error });
+      // Forget the result, so that the removal can run again after the reboot.
       await this.#options.fs.remove(this.#statePath(unit));
     } catch (error) {
       signal.throwIfAborted();
-      // Nothing may go on where the state of the disk is unknown.
+      // A fatal error leaves the state of the disk unknown.
       if (!isFleetError(error) || error.retry === "fatal") throw error;
       log.warn("old kernels not removed", { unit, error: errorText(error) });
     }
@@ -228,7 +216,7 @@ class AptPackageManager implements PackageManager {
     const writable = await command(writableCommand(), APT_LOOK_TIMEOUT_MS, signal);
     if (writable.succeeded && writable.stdout.trim() === "") return names;
     const folders = writable.stdout.trim().replaceAll("\n", ", ");
-    log.warn("old kernels not removed", { packages: names, error: bounded(`cannot be written to: ${folders}`) });
+    log.warn("old kernels not removed", { packages: names, error: bounded(`not writable: ${folders}`) });
     return [];
   }
 
@@ -250,7 +238,7 @@ class AptPackageManager implements PackageManager {
     if (!run.succeeded) this.#options.log.warn("fetched archives not removed", { lines: run.lines.slice(-1) });
   }
 
-  /** Fetches, again where that may help: what has come is kept by apt. */
+  /** Fetches with retries. apt keeps what it has already downloaded. */
   async #fetch(
     step: "refresh" | "download",
     words: CommandWords,
@@ -262,17 +250,17 @@ class AptPackageManager implements PackageManager {
     let lockEndMs: number | undefined;
     for (let tries = 1;;) {
       const run = await command(words, timeoutMs, signal);
-      if (run.succeeded || this.#isDone(run)) return done(undefined);
-      const finding = await this.#finding(step, run, signal);
-      if (finding.reason === "LockTimeout") {
-        // apt waits neither for the lock of its index nor for that of its archives, whatever it is told.
+      if (run.succeeded || this.#succeededExceptForHooks(run)) return done(undefined);
+      const failure = await this.#judge(step, run, signal);
+      if (failure.reason === "LockTimeout") {
+        // No option makes apt wait for the index lock or the archives lock.
         lockEndMs ??= clock.monotonicMs() + this.#lockTimeoutMs;
-        if (clock.monotonicMs() >= lockEndMs) return lost(finding);
-      } else if (!isWorthRepeating(finding.reason) || tries++ >= APT_FETCH_TRIES_MAX) return lost(finding);
-      log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: finding.error }, "warn");
+        if (clock.monotonicMs() >= lockEndMs) return failed(failure);
+      } else if (!isWorthRepeating(failure.reason) || tries++ >= APT_FETCH_TRIES_MAX) return failed(failure);
+      log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: failure.error }, "warn");
       await clock.sleep(pauseMs, signal);
-      // What the mirror has replaced since its index was fetched is found by a newer one alone.
-      if (step === "download" && finding.reason !== "LockTimeout") {
+      // The mirror may have replaced an archive since the index was fetched.
+      if (step === "download" && failure.reason !== "LockTimeout") {
         await command(refreshCommand(), this.#refreshTimeoutMs, signal);
       }
     }
@@ -298,17 +286,17 @@ class AptPackageManager implements PackageManager {
     await makeDirectoryDurably(fs, paths.systemUpgradeDirectory, STATE_MODE);
     await this.#forgetOthers(attemptId);
     const timeoutMs = loweredBound(limitMs, bounds?.aptUpgradeTimeoutMs);
-    // An upgrade waits for the archives, and then for dpkg.
+    // An upgrade may wait for two locks: the archives lock, then dpkg's.
     const change = { unit, statePath: this.#statePath(unit), words, timeoutMs: timeoutMs + 2 * this.#lockTimeoutMs };
     const end = await runChange({ fs, clock, tool }, change, signal);
-    return end.succeeded || this.#isDone(end) ? done(undefined) : this.#failed(step, end, signal);
+    return end.succeeded || this.#succeededExceptForHooks(end) ? done(undefined) : this.#failed(step, end, signal);
   }
 
   #statePath(unit: string): string {
     return `${this.#options.paths.systemUpgradeDirectory}/${unit.replace(/\.service$/, "")}`;
   }
 
-  /** Results of attempts that ended without being tidied up after. */
+  /** Removes result files left by other attempts. */
   async #forgetOthers(attemptId: string): Promise<void> {
     const { fs, paths: { systemUpgradeDirectory } } = this.#options;
     for (const name of await fs.list(systemUpgradeDirectory)) {
@@ -316,28 +304,19 @@ class AptPackageManager implements PackageManager {
     }
   }
 
-  #isDone({ command, exitCode, lines }: CommandFailure): boolean {
+  #succeededExceptForHooks({ command, exitCode, lines }: CommandFailure): boolean {
     if (exitCode !== APT_FAILED || !onlyHooksFailed(lines)) return false;
-    this.#options.log.warn("scripts of the site that follow apt have failed", { command, error: lines.at(-2) ?? "" });
+    this.#options.log.warn("apt succeeded, but a Post-Invoke hook failed", { command, error: lines.at(-2) ?? "" });
     return true;
   }
 
   async #failed(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<StepResult<never>> {
-    return lost(await this.#finding(step, end, signal));
+    return failed(await this.#judge(step, end, signal));
   }
 
-  async #finding(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<UpgradeFinding> {
+  async #judge(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<UpgradeFailure> {
     const systemStopping = await isSystemStopping(this.#options.tool, signal);
     signal.throwIfAborted();
-    return findingOf(step, { ...end, systemStopping }, POST_MORTEM_LINES_MAX);
+    return failureOf(step, { ...end, systemStopping }, POST_MORTEM_LINES_MAX);
   }
-}
-
-/**
- * The adapter for apt.
- *
- * @param options Files, clock, systemd's programs, bounds
- */
-export function aptPackageManager(options: AptPackageManagerOptions): PackageManager {
-  return new AptPackageManager(options);
 }

@@ -6,7 +6,7 @@ import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { PackageManager } from "../ports.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
-import { aptPackageManager } from "./apt_package_manager.ts";
+import { AptPackageManager } from "./apt_package_manager.ts";
 import type { UnitCommandRun } from "./unit_command.ts";
 
 /** How a command of the test ends: its exit code, and what it prints. */
@@ -29,7 +29,7 @@ function scripted(answers: (name: string, times: number) => Answer, system: "run
     const lines = stdout.split("\n").filter((line) => line !== "");
     return Promise.resolve({ command: name, exitCode, stdout, lines, succeeded: exitCode === 0 });
   };
-  const packages: PackageManager = aptPackageManager({
+  const packages: PackageManager = new AptPackageManager({
     fs: disk,
     paths: { systemUpgradeDirectory: "/state/system-upgrade" },
     clock,
@@ -50,28 +50,28 @@ const NEVER = new AbortController().signal;
 const LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)\n";
 const DOWN = "E: Failed to fetch http://127.0.0.1/dists/stable/InRelease  503\n";
 
-Deno.test("look() tells what takes no file and what is not finished, and fails where dpkg cannot say", async () => {
+Deno.test("inspect() tells what takes no file and what is not finished, and fails where dpkg cannot say", async () => {
   const dirty = scripted((name) => name === "dpkg-query --show" ? [0, "iU lab-app\n"] : [0, "/boot\n"]);
-  assertEquals(await dirty.packages.look(NEVER), {
+  assertEquals(await dirty.packages.inspect(NEVER), {
     ok: true,
     value: { readOnly: ["/boot"], unfinished: ["lab-app"] },
   });
   const clean = scripted(() => [0, ""]);
-  assertEquals(await clean.packages.look(NEVER), { ok: true, value: { readOnly: [], unfinished: [] } });
+  assertEquals(await clean.packages.inspect(NEVER), { ok: true, value: { readOnly: [], unfinished: [] } });
   const broken = scripted((name) =>
     name === "dpkg-query --show" ? [2, "dpkg-query: error: parsing file '/var/lib/dpkg/status'\n"] : [0, ""]
   );
-  const result = await broken.packages.look(NEVER);
-  assertEquals(result.ok ? "ok" : result.finding.reason, "DpkgBroken");
+  const result = await broken.packages.inspect(NEVER);
+  assertEquals(result.ok ? "ok" : result.failure.reason, "DpkgBroken");
 });
 
-Deno.test("look() waits for another package manager where it is told to, as long as for its lock", async () => {
+Deno.test("inspect() waits for another package manager where it is told to, as long as for its lock", async () => {
   const unfinished = async (busyLooks: number, waits: boolean) => {
     const { clock, packages } = scripted((name, times) =>
       name === "dpkg-query --show" && times <= busyLooks ? [0, "iU lab-other\n"] : [0, ""]
     );
-    const result = await clock.advanceUntil(packages.look(NEVER, { waits }), 2 * APT_LOCK_TIMEOUT_MS);
-    return result.ok ? result.value.unfinished : result.finding.reason;
+    const result = await clock.advanceUntil(packages.inspect(NEVER, { waits }), 2 * APT_LOCK_TIMEOUT_MS);
+    return result.ok ? result.value.unfinished : result.failure.reason;
   };
   assertEquals([await unfinished(3, true), await unfinished(3, false)], [[], ["lab-other"]]);
   assertEquals(await unfinished(Number.POSITIVE_INFINITY, true), ["lab-other"]);
@@ -81,7 +81,7 @@ Deno.test("refresh() waits for the lock of the index for as long as the limit, w
   const held = scripted(() => [100, LOCKED]);
   const startMs = held.clock.monotonicMs();
   const result = await held.clock.advanceUntil(held.packages.refresh(NEVER), 2 * APT_LOCK_TIMEOUT_MS);
-  assertEquals(result.ok ? "ok" : result.finding.reason, "LockTimeout");
+  assertEquals(result.ok ? "ok" : result.failure.reason, "LockTimeout");
   const waitedMs = held.clock.monotonicMs() - startMs;
   assert(waitedMs >= APT_LOCK_TIMEOUT_MS && waitedMs <= APT_LOCK_TIMEOUT_MS + APT_FETCH_RETRY_MS, `${waitedMs}`);
   const released = scripted((_, times) => times < 3 ? [100, LOCKED] : [0, ""]);
@@ -92,7 +92,7 @@ Deno.test("download() waits for the lock of the archives as long, from when it f
   const archives = LOCKED.replace("lists/lock", "cache/apt/archives/lock");
   const held = scripted((name) => name === "apt-get update" ? [0, ""] : [100, archives]);
   const result = await held.clock.advanceUntil(held.packages.download(NEVER), 2 * APT_LOCK_TIMEOUT_MS);
-  assertEquals(result.ok ? "ok" : result.finding.reason, "LockTimeout");
+  assertEquals(result.ok ? "ok" : result.failure.reason, "LockTimeout");
   assert(held.clock.monotonicMs() >= APT_LOCK_TIMEOUT_MS, `${held.clock.monotonicMs()}`);
   const busy = scripted((_, times) => times === 1 ? [100, DOWN] : times === 2 ? [100, archives] : [0, ""]);
   assertEquals((await busy.clock.advanceUntil(busy.packages.download(NEVER), APT_LOCK_TIMEOUT_MS)).ok, true);
@@ -117,7 +117,7 @@ Deno.test("a script of the site that fails behind apt's work does not undo it", 
 Deno.test("what fails while the system stops was ended by it, and is not tried again", async () => {
   const { calls, packages } = scripted(() => [100, DOWN], "stopping");
   const result = await packages.refresh(NEVER);
-  assertEquals([result.ok ? "ok" : result.finding.reason, calls], ["Interrupted", ["apt-get update"]]);
+  assertEquals([result.ok ? "ok" : result.failure.reason, calls], ["Interrupted", ["apt-get update"]]);
 });
 
 Deno.test("refresh() tries a mirror again that is down, and not one that nobody signed", async () => {
@@ -153,7 +153,7 @@ Deno.test("simulate() takes nothing for granted of an output that is not whole",
   const again = await whole.packages.simulate(NEVER);
   assertEquals(again.ok && [again.value.archiveBytes, again.value.downloadBytes], [3, 0]);
   const torn = await scripted(() => [0, "Inst lab [1] (2 Lab [all])\n"]).packages.simulate(NEVER);
-  assertEquals(torn.ok ? "ok" : torn.finding.reason, "SimulationFailed");
+  assertEquals(torn.ok ? "ok" : torn.failure.reason, "SimulationFailed");
 });
 
 Deno.test("simulate() refuses to lose a package whose other half no source has, and takes any other removal", async () => {
@@ -161,13 +161,13 @@ Deno.test("simulate() refuses to lose a package whose other half no source has, 
   const reasonWith = async (check: Answer) => {
     const { packages } = scripted((name) => name === "apt-get check" ? check : [0, plan]);
     const result = await packages.simulate(NEVER);
-    return result.ok ? "ok" : `${result.finding.reason}: ${result.finding.error}`;
+    return result.ok ? "ok" : `${result.failure.reason}: ${result.failure.error}`;
   };
   assertEquals(await reasonWith([0, ""]), "ok");
   assertEquals(await reasonWith([100, " lab-app : Depends: lab-base (= 2) but 1 is installed\n"]), "ok");
   const refused = await reasonWith([100, " lab-old : Depends: lab-base (= 2) but 1 is installed\n"]);
-  assert(/^SimulationFailed: lab-old lacks/.test(refused), refused);
-  assertEquals(await reasonWith([100, "E: it cannot look\n"]), "SimulationFailed: E: it cannot look");
+  assert(/^SimulationFailed: apt would remove lab-old: .* no source provides/.test(refused), refused);
+  assertEquals(await reasonWith([100, "E: it cannot look\n"]), "SimulationFailed: E: it cannot inspect");
 });
 
 Deno.test("what a configuration that failed had noted is taken over, so that apt can go on", async () => {

@@ -1,12 +1,13 @@
 /**
- * A change of packages in a transient unit that outlives the updater: begun at most once for its name, found again after
- * a restart of the updater, and with a result that it writes itself (DESIGN 5, System upgrades).
+ * Changes packages in a transient unit that outlives the updater. The change starts at most once per unit name, and a
+ * restarted updater finds it again.
  *
- * The unit's script leaves one small file: `begun` before anything else, and the exit code over it at the end. The file is
- * overwritten in place, so that a full disk cannot keep the result from being written.
+ * The unit's script keeps one small file: first `begun`, then the exit code. It overwrites the file in place, so that
+ * the result can be written on a full disk.
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import {
   APT_KILL_GRACE_MS,
   SYSTEM_TOOL_TIMEOUT_MS,
@@ -21,12 +22,11 @@ import { signalName } from "../../services/systemd/job_outcome.ts";
 import { systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
-import type { CommandEnd } from "./command_report.ts";
+import type { CommandEnd } from "./judge_failure.ts";
 import { commonUnitArguments } from "./unit_command.ts";
 
-/** One change of packages. */
 export interface UnitChange {
-  /** Name of the unit; it names the attempt, and what it does for it. */
+  /** Unique to the attempt and the step. */
   readonly unit: string;
   /** Where the unit leaves its result. */
   readonly statePath: string;
@@ -34,22 +34,22 @@ export interface UnitChange {
   readonly timeoutMs: number;
 }
 
-/** What {@link runChange} works with. */
 export interface ChangeContext {
   readonly fs: FileSystem;
   readonly clock: Clock;
   readonly tool: SystemTool;
 }
 
-/** How a change ended: by itself, or without leaving a result. */
+/** `lost`: the unit ended without leaving a result. */
 export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly lost?: boolean };
 
-/*
- * TERM, as a shutdown sends it, is waited out: dpkg finishes what it has begun, as long as systemd lets it. The bound is
- * enforced inside, so that its result is written too; what is left of the command goes with the unit.
+/**
+ * The script ignores TERM, so that during a shutdown dpkg can finish for as long as systemd allows. It enforces the
+ * timeout itself, so that a timeout also leaves a result.
  *
- * timeout(1) exits with 137 for whoever sent KILL: the clock tells its own, and a count of the kernel those for want of memory,
- * which may also have met a part of the command alone. Where nobody counts them by unit, as on a Raspberry Pi, it is the machine's.
+ * timeout(1) exits with 137 whoever sent KILL. The clock identifies its own kill, and the kernel's `oom_kill` counter
+ * identifies the OOM killer, which may have hit only a child. Without per-unit memory accounting, as on a Raspberry Pi,
+ * the machine-wide counter is used.
  */
 const SCRIPT = `
 state=$1; limit=$2; grace=$3; shift 3
@@ -68,13 +68,13 @@ elif [ "$code" -ne 0 ] && [ "$(kills)" != "$before" ]; then why=memory; fi
 printf '%-63s\\n' "$code $why" 1<>"$state"
 sync "$state"`;
 
-/** What timeout(1) exits with when it has ended the command by TERM; after KILL the script says so. */
+/** Exit code of timeout(1) after TERM. After KILL, the script reports `late`. */
 const TIMEOUT_CODE = 124;
 /** An exit code above it names the signal that ended the command. */
 const SIGNAL_CODES = 128;
-/** What systemd itself may need beyond the script's own bound, in ms. */
+/** Time allowed for systemd beyond the script's own timeout. */
 const MARGIN_MS = 5 * APT_KILL_GRACE_MS;
-/** Lines of the unit's journal that are looked through: apt's last words stand among many of dpkg's. */
+/** Journal lines to search: apt's errors are buried in dpkg's output. */
 const JOURNAL_LINES = 200;
 
 function seconds(ms: number): string {
@@ -103,19 +103,18 @@ function unitArguments({ unit, statePath, words, timeoutMs }: UnitChange): strin
   ];
 }
 
-/** How the command of a unit ended: its exit code, and what the unit knows of the cause. */
 interface UnitResult {
   readonly code: number;
   readonly why?: string;
 }
 
-/** What the unit has left: nothing, that it began, or its result. */
-async function leftBy(fs: FileSystem, path: string): Promise<"begun" | UnitResult | null> {
+/** Null if the unit has not started. */
+async function readState(fs: FileSystem, path: string): Promise<"begun" | UnitResult | null> {
   const bytes = await fs.readFile(path, UPGRADE_RESULT_MAX_BYTES);
   if (bytes === null) return null;
   const [, code, why] = /^([0-9]{1,3})(?: ([a-z]+))?\s*$/.exec(new TextDecoder().decode(bytes)) ?? [];
   if (code === undefined) return "begun";
-  return { code: Number(code), ...(why === undefined ? {} : { why }) };
+  return defined({ code: Number(code), why });
 }
 
 class Change {
@@ -133,22 +132,22 @@ class Change {
     let problem = "";
     for (let starts = 0;;) {
       const running = await this.#isRunning(signal);
-      // Read after the look at the unit: one that has ended in between has left its result before.
-      const left = await leftBy(fs, statePath);
+      // Read the file second: a unit that has just ended wrote its result first.
+      const left = await readState(fs, statePath);
       if (left !== null && left !== "begun") return await this.#ended(left, signal);
       if (!running) {
         if (left === "begun") {
-          // It may have begun between the two looks; then it runs now, or has left its result.
+          // The unit may have started between the two checks.
           if (await this.#isRunning(signal)) continue;
-          const result = await leftBy(fs, statePath);
+          const result = await readState(fs, statePath);
           if (result !== null && result !== "begun") return await this.#ended(result, signal);
           return await this.#lost("its unit ended without a result", signal);
         }
-        // As long as there is no `begun`, nothing was: a start that was lost on the way is ordered again.
+        // Without `begun` nothing has run, so it is safe to start the unit again.
         if (starts++ >= UNIT_STARTS_MAX) {
           return { ...this.#base(), succeeded: false, begun: false, lines: [...await this.#lines(signal), problem] };
         }
-        problem = await this.#start(signal) ?? `${this.#change.unit} ended before it began`;
+        problem = await this.#start(signal) ?? `${this.#change.unit} exited before running its command`;
       }
       await clock.sleep(UPGRADE_UNIT_POLL_MS, signal);
     }
@@ -172,8 +171,8 @@ class Change {
   }
 
   async #lost(why: string, signal: AbortSignal): Promise<ChangeEnd> {
-    const outOfMemory = (await this.#shown(signal))?.result === "oom-kill";
-    // What is told of it is in the ledger; a unit that stays failed would call the whole system degraded.
+    const outOfMemory = (await this.#properties(signal))?.result === "oom-kill";
+    // The ledger records the failure. A unit left in the failed state would mark the system as degraded.
     await this.#systemctl(["reset-failed", this.#change.unit], signal);
     return { ...this.#base(), succeeded: false, lost: true, outOfMemory, lines: [...await this.#lines(signal), why] };
   }
@@ -182,7 +181,7 @@ class Change {
     return systemctl(this.#context.tool, args, signal);
   }
 
-  async #shown(signal: AbortSignal): Promise<UnitProperties | null> {
+  async #properties(signal: AbortSignal): Promise<UnitProperties | null> {
     const { unit } = this.#change;
     const run = await this.#systemctl(["show", unit, `--property=${UNIT_PROPERTIES.join(",")}`], signal);
     signal.throwIfAborted();
@@ -190,8 +189,8 @@ class Change {
   }
 
   async #isRunning(signal: AbortSignal): Promise<boolean> {
-    const shown = await this.#shown(signal);
-    // A service manager that does not answer has not said that the unit has ended.
+    const shown = await this.#properties(signal);
+    // If systemd does not answer, assume that the unit is still running.
     return shown === null || shown.active !== "inactive" && shown.active !== "failed";
   }
 
@@ -202,9 +201,9 @@ class Change {
     const { tool } = this.#context;
     const run = await tool("systemd-run", unitArguments(this.#change), SYSTEM_TOOL_TIMEOUT_MS, signal);
     signal.throwIfAborted();
-    // One that is there by now is this very unit: a restart of the updater came between.
+    // If the unit is running after all, the previous updater started it just before it exited.
     const refused = run.end === "exit" && run.exitCode !== 0 && !await this.#isRunning(signal);
-    return refused ? `systemd does not start ${unit}: ${run.message}` : undefined;
+    return refused ? `systemd cannot start ${unit}: ${run.message}` : undefined;
   }
 
   async #lines(signal: AbortSignal): Promise<string[]> {
@@ -217,13 +216,7 @@ class Change {
   }
 }
 
-/**
- * Runs a change, or waits for the one of this name that an earlier updater has begun in this boot.
- *
- * @param context Files, clock, systemd's programs
- * @param change The change
- * @param signal Ends the wait, never the change
- */
+/** Runs a change, or waits for one already started in this boot. The signal ends the wait, never the change. */
 export function runChange(context: ChangeContext, change: UnitChange, signal: AbortSignal): Promise<ChangeEnd> {
   return new Change(context, change).run(signal);
 }

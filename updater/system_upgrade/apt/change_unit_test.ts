@@ -114,7 +114,7 @@ Deno.test("runChange() orders a start again that came to nothing, as often as it
     if (lostStarts < UNIT_STARTS_MAX) await machine.leave("0");
     const end = await machine.until(running);
     assertEquals(end.succeeded, lostStarts < UNIT_STARTS_MAX);
-    if (!end.succeeded) assertEquals(end.lines, ["fleet-system-upgrade-x.service ended before it began"]);
+    if (!end.succeeded) assertEquals(end.lines, ["fleet-system-upgrade-x.service exited before running its command"]);
   }
 });
 
@@ -178,7 +178,7 @@ Deno.test("runChange() tells that systemd refuses the unit, and waits for a syst
   const refused = await ready();
   refused.refuses = true;
   const { begun, lines } = await refused.until(refused.run());
-  assertEquals([begun, lines], [false, ["systemd does not start fleet-system-upgrade-x.service: refused"]]);
+  assertEquals([begun, lines], [false, ["systemd cannot start fleet-system-upgrade-x.service: refused"]]);
   const machine = await ready();
   machine.silent = true;
   const running = machine.run();

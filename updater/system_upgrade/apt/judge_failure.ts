@@ -1,32 +1,36 @@
 /**
- * What a failed command means, from its last words: the one place in which the texts of apt and dpkg are read.
+ * Turns a failed apt or dpkg command into a reason and a report. This is the only place that reads their error
+ * messages.
  *
  * @module
  */
+import { defined } from "../../../contracts/defined.ts";
 import { bounded } from "../../../contracts/formats.ts";
-import type { UpdaterFailure } from "../failure_class.ts";
+import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contracts/limits.ts";
+import type { CommandReport } from "../../../contracts/system_upgrade.ts";
+import { withLastLines } from "../../machine/record_store.ts";
+import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../ledger.ts";
 
-/** Steps whose failures differ in what they mean when nothing else is known; `begin`: the command was not even started. */
-export type AptStep = "begin" | "look" | "refresh" | "simulate" | "download" | "configure" | "upgrade";
+/** The step decides the reason if no rule matches. `begin` means that the command never started. */
+export type AptStep = "begin" | "inspect" | "refresh" | "simulate" | "download" | "configure" | "upgrade";
 
-/** What a failure means. */
 export interface Judgement {
-  readonly reason: UpdaterFailure;
-  /** The line that says so, or the last error. */
+  readonly reason: FailureReason;
+  /** The matching line, or else the most relevant error. */
   readonly error: string;
 }
 
 interface Rule {
   readonly pattern: RegExp;
-  readonly reason: UpdaterFailure;
-  /** Steps in which the words mean it. Default all */
+  readonly reason: FailureReason;
+  /** Steps to which the rule applies. Defaults to all. */
   readonly steps?: readonly AptStep[];
 }
 
-/** In order: the first that fits any line decides. */
+/** The first rule that matches any line wins. */
 const RULES: readonly Rule[] = [
   { pattern: /^refused: the upgrade would remove /, reason: "ProtectedRemoval", steps: ["upgrade"] },
-  // Before locks: one that cannot be made, for want of room, is no one's.
+  // These come before the lock rule, because a full or read-only disk also causes lock errors.
   { pattern: /No space left on device|don't have enough free space/, reason: "DiskFull" },
   { pattern: /Read-only file system/, reason: "ReadOnlyFileSystem" },
   {
@@ -63,13 +67,13 @@ const RULES: readonly Rule[] = [
     pattern:
       /parsing file '\/var\/lib\/dpkg|info database format|Sub-process .*dpkg.*received|unable to open|Unmet dependencies/i,
     reason: "DpkgBroken",
-    steps: ["look", "simulate", "download", "configure"],
+    steps: ["inspect", "simulate", "download", "configure"],
   },
 ];
 
-const BY_STEP: Readonly<Record<AptStep, UpdaterFailure>> = {
+const BY_STEP: Readonly<Record<AptStep, FailureReason>> = {
   begin: "Internal",
-  look: "DpkgBroken",
+  inspect: "DpkgBroken",
   refresh: "IndexRefreshFailed",
   simulate: "SimulationFailed",
   download: "DownloadFailed",
@@ -77,18 +81,13 @@ const BY_STEP: Readonly<Record<AptStep, UpdaterFailure>> = {
   upgrade: "UpgradeFailed",
 };
 
-/** What of an output is an error, the most telling last. */
+/** The lines marked as errors or warnings, or all lines if none is. */
 function errorLines(lines: readonly string[]): string[] {
   const marked = lines.filter((line) => /^(?:E:|Err:|W:|dpkg: error|dpkg: )/.test(line));
   return marked.length > 0 ? marked : [...lines];
 }
 
-/**
- * What a failed command means.
- *
- * @param step What it was to do
- * @param lines Its output, as lines, errors included
- */
+/** Classifies a failure by the command's output. */
 export function judgeFailure(step: AptStep, lines: readonly string[]): Judgement {
   for (const { pattern, reason, steps } of RULES) {
     if (steps !== undefined && !steps.includes(step)) continue;
@@ -96,29 +95,74 @@ export function judgeFailure(step: AptStep, lines: readonly string[]): Judgement
     if (line !== undefined) return { reason, error: bounded(line) };
   }
   const errors = errorLines(lines);
-  const error = errors.find((line) => line.startsWith("E:")) ?? errors.at(-1) ?? "it said nothing";
+  const error = errors.find((line) => line.startsWith("E:")) ?? errors.at(-1) ?? "no output";
   return { reason: BY_STEP[step], error: bounded(error) };
 }
 
-/** What a site has hung behind apt's work. */
 const HOOK = /^E: Problem executing scripts \S+::Post-Invoke/;
 
-/**
- * Whether apt has done its work, and failed for what a site has hung behind it alone: a catalogue of applications that cannot
- * be made, a commit of `/etc`.
- *
- * @param lines Its output, as lines, errors included
- */
+/** Whether apt did its work and only a site's Post-Invoke hook failed, such as one that commits `/etc`. */
 export function onlyHooksFailed(lines: readonly string[]): boolean {
   const errors = lines.filter((line) => line.startsWith("E:") && line !== "E: Sub-process returned an error code");
   return errors.length > 0 && errors.every((line) => HOOK.test(line));
 }
 
-/**
- * Whether a fetch that failed may succeed in a moment, unchanged.
- *
- * @param reason What its failure means
- */
+/** Whether a failed fetch may succeed if retried. */
 export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);
+}
+
+export interface CommandEnd {
+  readonly command: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  readonly timedOut?: boolean;
+  /** Whether the OOM killer hit the command or one of its children. */
+  readonly outOfMemory?: boolean;
+  /** False if systemd did not start the unit. */
+  readonly begun?: boolean;
+  readonly durationMs?: number;
+  /** Output lines, each truncated, oldest first. */
+  readonly lines: readonly string[];
+}
+
+/** Reports a failed command with as many of its last lines as fit. */
+export function commandReportOf(end: CommandEnd, linesMax: number): CommandReport {
+  const { command, exitCode, signal, timedOut, durationMs, lines } = end;
+  const name = bounded(command, COMMAND_NAME_MAX_CHARS);
+  const report: CommandReport = defined({ command: name, exitCode, signal, timedOut, durationMs });
+  return withLastLines(report, lines.slice(-linesMax), COMMAND_REPORT_MAX_BYTES);
+}
+
+export interface CommandFailure extends CommandEnd {
+  /** Whether its unit ended without leaving a result. */
+  readonly lost?: boolean;
+  /** Whether the system is shutting down, which is then taken as the cause. */
+  readonly systemStopping?: boolean;
+}
+
+/** Signals sent from outside, as opposed to crashes. */
+const ENDING: ReadonlySet<string> = new Set(["SIGHUP", "SIGINT", "SIGKILL", "SIGTERM"]);
+
+/** Classifies a failure by how the command ended and, failing that, by its output. */
+export function failureOf(step: AptStep, end: CommandFailure, linesMax: number): UpgradeFailure {
+  const { command, lines, signal } = end;
+  const failure = (reason: FailureReason, error: string) =>
+    upgradeFailure(reason, error, commandReportOf(end, linesMax));
+  const changes = step === "upgrade" || step === "configure";
+  if (end.systemStopping === true) return failure("Interrupted", `${command} was interrupted by a system shutdown`);
+  if (end.timedOut === true && changes) {
+    return failure("UpgradeTimedOut", `${command} timed out and was killed`);
+  }
+  if (end.outOfMemory === true) return failure("OutOfMemory", `${command} ran out of memory`);
+  if (end.lost === true) return failure("Interrupted", lines.at(-1) ?? "its unit ended");
+  if (signal !== undefined && ENDING.has(signal) && changes) {
+    return failure(
+      "Interrupted",
+      `${command} was killed by ${signal} from another process`,
+    );
+  }
+  const { reason, error } = judgeFailure(end.begun === false ? "begin" : step, lines);
+  if (end.timedOut === true) return failure(reason, `${command} timed out`);
+  return failure(reason, signal === undefined ? error : `${command} was killed by ${signal}`);
 }

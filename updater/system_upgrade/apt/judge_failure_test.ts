@@ -1,5 +1,18 @@
-import { assertEquals } from "@std/assert";
-import { type AptStep, judgeFailure, onlyHooksFailed } from "./judge_failure.ts";
+import { assert, assertEquals } from "@std/assert";
+import {
+  COMMAND_REPORT_MAX_BYTES,
+  POST_MORTEM_LINE_MAX_CHARS,
+  POST_MORTEM_LINES_MAX,
+} from "../../../contracts/limits.ts";
+import { commandReport } from "../../../contracts/system_upgrade.ts";
+import {
+  type AptStep,
+  type CommandFailure,
+  commandReportOf,
+  failureOf,
+  judgeFailure,
+  onlyHooksFailed,
+} from "./judge_failure.ts";
 
 /** What apt 2.6 and 3.0 and dpkg say, and what it means. */
 const SAID: readonly (readonly [step: AptStep, line: string, reason: string])[] = [
@@ -51,7 +64,7 @@ const SAID: readonly (readonly [step: AptStep, line: string, reason: string])[] 
     "DpkgBroken",
   ],
   ["simulate", "E: Error, pkgProblemResolver::Resolve generated breaks", "SimulationFailed"],
-  ["look", "dpkg: error: parsing file '/var/lib/dpkg/status' near line 1:", "DpkgBroken"],
+  ["inspect", "dpkg: error: parsing file '/var/lib/dpkg/status' near line 1:", "DpkgBroken"],
   ["upgrade", "E: Write error - write (30: Read-only file system)", "ReadOnlyFileSystem"],
 ];
 
@@ -77,7 +90,7 @@ Deno.test("judgeFailure() tells the last error of what it does not know, and som
     reason: "UpgradeFailed",
     error: "E: the cause",
   });
-  assertEquals(judgeFailure("refresh", []).error, "it said nothing");
+  assertEquals(judgeFailure("refresh", []).error, "no output");
   // What was not even started says nothing about packages.
   assertEquals(judgeFailure("begin", ["Failed to start transient service unit"]).reason, "Internal");
 });
@@ -94,4 +107,42 @@ Deno.test("onlyHooksFailed() knows apt's own work from what a site has hung behi
   // What comes first may be there to keep apt from it.
   assertEquals(onlyHooksFailed(hook("DPkg::Pre-Invoke")), false);
   assertEquals([onlyHooksFailed([]), onlyHooksFailed(["E: Sub-process returned an error code"])], [false, false]);
+});
+
+Deno.test("commandReportOf() stays within its bound, and keeps the last lines", () => {
+  const lines = Array.from(
+    { length: 40 },
+    (_, index) => `${index} `.padEnd(POST_MORTEM_LINE_MAX_CHARS, "\u00e4\u20ac"),
+  );
+  const report = commandReportOf({ command: "x".repeat(1_000), exitCode: 100, lines }, POST_MORTEM_LINES_MAX);
+  const sizeBytes = new TextEncoder().encode(JSON.stringify(report)).byteLength;
+  assert(sizeBytes <= COMMAND_REPORT_MAX_BYTES, `${sizeBytes}`);
+  assertEquals(report.lastLines?.at(-1), lines.at(-1));
+  assertEquals(commandReport(report, ""), report);
+  const ascii = commandReportOf({ command: "apt-get update", lines: lines.map(() => "a") }, POST_MORTEM_LINES_MAX);
+  assertEquals(ascii.lastLines?.length, POST_MORTEM_LINES_MAX);
+  assertEquals(commandReportOf({ command: "apt-get update", lines: [] }, POST_MORTEM_LINES_MAX), {
+    command: "apt-get update",
+  });
+});
+
+Deno.test("failureOf() tells a change of packages that was ended from a download that was", () => {
+  const end = { command: "apt-get full-upgrade", timedOut: true, lines: ["Setting up lab-app"] };
+  assertEquals(failureOf("upgrade", end, 20).reason, "UpgradeTimedOut");
+  assertEquals(failureOf("configure", end, 20).reason, "UpgradeTimedOut");
+  assertEquals(failureOf("download", end, 20).reason, "DownloadFailed");
+});
+
+Deno.test("failureOf() tells apart who has ended a command: its time limit, the kernel for want of memory, the system, a hand", () => {
+  const killed = { command: "apt-get full-upgrade", signal: "SIGKILL", lines: ["Setting up lab-app"] };
+  const reasons = (more: Partial<CommandFailure>) =>
+    (["upgrade", "configure", "download"] as const).map((step) => failureOf(step, { ...killed, ...more }, 20).reason);
+  assertEquals(reasons({ timedOut: true }), ["UpgradeTimedOut", "UpgradeTimedOut", "DownloadFailed"]);
+  assertEquals(reasons({ outOfMemory: true }), ["OutOfMemory", "OutOfMemory", "OutOfMemory"]);
+  assertEquals(reasons({ outOfMemory: true, systemStopping: true }), ["Interrupted", "Interrupted", "Interrupted"]);
+  assertEquals(reasons({}), ["Interrupted", "Interrupted", "DownloadFailed"]);
+  assertEquals(reasons({ signal: "SIGSEGV" }), ["UpgradeFailed", "DpkgBroken", "DownloadFailed"]);
+  const { error, failedCommand } = failureOf("download", killed, 20);
+  assertEquals(error, "apt-get full-upgrade was killed by SIGKILL");
+  assertEquals(failedCommand, { command: killed.command, signal: "SIGKILL", lastLines: killed.lines });
 });

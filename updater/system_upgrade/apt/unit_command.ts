@@ -1,6 +1,6 @@
 /**
- * Runs a command to its end in a transient unit, outside of the updater's own sandbox, which is too narrow for apt. The
- * unit has one fixed name: what an updater that was killed has left behind is ended by the next call.
+ * Runs a command in a transient unit, because the updater's own sandbox is too strict for apt. The unit has a fixed
+ * name, so each call stops whatever a killed updater left running.
  *
  * @module
  */
@@ -22,37 +22,28 @@ import {
 } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { APT_ENVIRONMENT, commandName, type CommandWords } from "./apt_commands.ts";
-import type { CommandEnd } from "./command_report.ts";
+import type { CommandEnd } from "./judge_failure.ts";
 
-/** The transient unit. */
 export const STEP_UNIT = "fleet-system-upgrade-step.service";
 
-/** How a command ended, with its standard output. */
 export interface UnitCommandRun extends CommandEnd {
   readonly stdout: string;
-  /** Whether it ran and ended with 0. */
   readonly succeeded: boolean;
 }
 
-/** Runs a command in a unit of its own; rejects only when the signal aborts. */
+/** Rejects only if the signal aborts. */
 export type UnitCommand = (words: CommandWords, timeoutMs: number, signal: AbortSignal) => Promise<UnitCommandRun>;
 
-/** What {@link unitCommand} works with. */
 export interface UnitCommandOptions {
   readonly clock: Clock;
   readonly tool: SystemTool;
-  /** Default {@link runBounded}, on this machine */
   readonly run?: typeof runBounded;
 }
 
-/** Time that systemd itself needs around the command, in ms. */
+/** Time allowed for systemd to start and stop the unit. */
 const MARGIN_MS = 2 * SYSTEM_TOOL_TIMEOUT_MS;
 
-/**
- * Settings of every unit in which apt or dpkg runs.
- *
- * @param description What a person reads in `systemctl status`
- */
+/** Arguments for every unit that runs apt or dpkg. `description` appears in `systemctl status`. */
 export function commonUnitArguments(unit: string, description: string): string[] {
   return [
     "--quiet",
@@ -72,7 +63,7 @@ function unitArguments(words: CommandWords, timeoutMs: number): string[] {
     "--wait",
     ...commonUnitArguments(STEP_UNIT, "A step of a Harmony Fleet system upgrade"),
     "--property=KillMode=control-group",
-    // A step that has lost a part of itself for want of memory fails: so it is told why.
+    // Fail the whole unit if the OOM killer hits any of its processes, so that the cause is reported.
     "--property=OOMPolicy=stop",
     `--property=RuntimeMaxSec=${timeoutMs}ms`,
     "--property=TimeoutStopSec=10s",
@@ -81,11 +72,6 @@ function unitArguments(words: CommandWords, timeoutMs: number): string[] {
   ];
 }
 
-/**
- * A way to run commands in a transient unit.
- *
- * @param options Clock, systemd's programs
- */
 export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOptions): UnitCommand {
   const once = async (words: CommandWords, timeoutMs: number, signal: AbortSignal): Promise<UnitCommandRun> => {
     const command = commandName(words);
@@ -104,14 +90,14 @@ export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOption
       if (ended.end === "exit" && ended.exitCode === 0) return { ...base, succeeded: true, exitCode: 0 };
       if (ended.end === "timeout") return { ...base, timedOut: true };
       if (ended.end !== "exit") return { ...base, lines: [...lines, `${command} ended by ${ended.end}`] };
-      // The exit code of systemd-run may be its own, also where the unit's process was killed at its bound.
+      // systemd-run's exit code does not distinguish its own failures from the command's, so ask the unit.
       const shown = await systemctl(tool, ["show", STEP_UNIT, `--property=${UNIT_PROPERTIES.join(",")}`], signal);
       const unit = decodeUnitProperties(new TextDecoder().decode(shown.stdout));
       return { ...base, ...endOf(unit, ended.exitCode) };
     } catch (error) {
       signal.throwIfAborted();
-      const said = errorText(error);
-      return { command, stdout: "", lines: [`systemd-run cannot be started: ${said}`], succeeded: false, begun: false };
+      const why = errorText(error);
+      return { command, stdout: "", lines: [`systemd-run cannot be started: ${why}`], succeeded: false, begun: false };
     } finally {
       await endTransientUnit(tool, STEP_UNIT);
     }
@@ -125,7 +111,6 @@ export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOption
   };
 }
 
-/** How the process of a failed step ended, as its unit has it. */
 function endOf(unit: UnitProperties | null, exitCode: number | undefined): Partial<CommandEnd> {
   if (unit?.result === "timeout") return { timedOut: true };
   if (unit?.execCode === "none") return { begun: false };
@@ -133,7 +118,7 @@ function endOf(unit: UnitProperties | null, exitCode: number | undefined): Parti
   const signal = killed ? signalName(unit.execStatus) ?? "unknown" : undefined;
   return {
     ...(signal !== undefined ? { signal } : exitCode !== undefined ? { exitCode } : {}),
-    // Nobody else sends KILL, and not every kernel counts memory by unit.
+    // Not every kernel accounts memory per unit, and only the OOM killer sends KILL here.
     ...(unit?.result === "oom-kill" || signal === "SIGKILL" ? { outOfMemory: true } : {}),
   };
 }

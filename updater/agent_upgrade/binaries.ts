@@ -1,0 +1,89 @@
+/**
+ * Inspects the installed agent binaries and the link that selects one of them.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { ARTIFACT_MAX_BYTES, BINARIES_SHOWN_MAX } from "../../contracts/limits.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import type { FileSystem, LinkedFileSystem } from "../../lib/durable/file_system.ts";
+import { joinPath, splitPath } from "../../lib/durable/replace_file.ts";
+import { digestFile } from "../../lib/sha256_stream.ts";
+
+type Selection =
+  | { readonly path: string; readonly problem?: undefined }
+  | { readonly path?: undefined; readonly problem: string };
+
+/**
+ * Resolves the agent's link to a managed path, or says what root must fix. The updater writes an absolute link, but
+ * packages, images and people also create relative and chained ones.
+ */
+export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<Selection> {
+  const { agentLink, binariesDirectory } = paths;
+  const wrong = (what: string): Selection => ({
+    problem: bounded(
+      `${agentLink} ${what}: point it at an installed ${binariesDirectory}/fleet-agent-v<version>, or run install.sh again`,
+    ),
+  });
+  try {
+    const target = await fs.readLink(agentLink);
+    if (target === null) return wrong("does not exist");
+    const file = await fs.realPath(agentLink);
+    if (file === null) return wrong(`selects ${target}, which does not exist`);
+    // The directory's own path may contain a link, such as /lib to /usr/lib.
+    const { directory, name } = splitPath(file);
+    const path = joinPath(binariesDirectory, name);
+    if (directory !== await fs.realPath(binariesDirectory) || managedVersion(paths, path) === undefined) {
+      return wrong(`selects ${file}, which is not a managed binary`);
+    }
+    return { path };
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    if (error.code === "E_FS_EINVAL") return wrong("is not a symbolic link");
+    return wrong(`cannot be followed (${errorText(error)})`);
+  }
+}
+
+interface InstalledBinary {
+  readonly version: string;
+  readonly path: string;
+  readonly sizeBytes: number;
+}
+
+/** The first {@link BINARIES_SHOWN_MAX} managed binaries by name, and how many more there are. */
+export async function installedBinaries(
+  fs: FileSystem,
+  paths: ManagedPaths,
+): Promise<{ readonly binaries: InstalledBinary[]; readonly moreBinaries: number }> {
+  const found: InstalledBinary[] = [];
+  for (const name of (await fs.list(paths.binariesDirectory)).sort()) {
+    const path = `${paths.binariesDirectory}/${name}`;
+    const version = managedVersion(paths, path);
+    const info = version === undefined ? null : await fs.stat(path);
+    if (version !== undefined && info?.kind === "file") found.push({ version, path, sizeBytes: info.sizeBytes });
+  }
+  const binaries = found.slice(0, BINARIES_SHOWN_MAX);
+  return { binaries, moreBinaries: found.length - binaries.length };
+}
+
+/** The SHA-256 of an installed binary, or null if there is none. It is empty for a file too large to be an artifact. */
+export async function installedDigest(
+  fs: FileSystem,
+  path: string,
+  signal: AbortSignal,
+): Promise<{ readonly sha256: string; readonly sizeBytes: number } | null> {
+  const info = await fs.stat(path);
+  if (info?.kind !== "file") return null;
+  if (info.sizeBytes > ARTIFACT_MAX_BYTES) return { sha256: "", sizeBytes: info.sizeBytes };
+  return await digestFile(fs, path, { maxBytes: ARTIFACT_MAX_BYTES, signal });
+}
+
+/** The version in a managed binary's path. Undefined for any other path, such as a temporary file. */
+function managedVersion(paths: ManagedPaths, path: string): string | undefined {
+  try {
+    return versionOfBinary(paths, path);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,206 @@
+/**
+ * The durable machine for agent upgrades: it writes the journal and runs the effects of the transition table.
+ *
+ * There is one exception to "persist, then act": a rollback proceeds even if the journal cannot be written. The device
+ * has no agent until the rollback ends, and recovery would also roll back from the record left on disk.
+ *
+ * @module
+ */
+import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS } from "../../contracts/limits.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { reasonOfCode } from "../../contracts/upgrade_reasons.ts";
+import { Backoff } from "../../lib/async.ts";
+import { loweredBound } from "../../lib/config/bounds.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { selectLink } from "../../lib/durable/replace_file.ts";
+import type { Fetcher } from "../../lib/fetch/fetcher.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { UpdaterBounds } from "../config.ts";
+import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
+import { prepareCandidate } from "./candidate.ts";
+import {
+  differsOnlyInDetail,
+  type Failure,
+  isActive,
+  type JournalStore,
+  publicPhase,
+  statusOf,
+  type UpdaterRecord,
+} from "./journal.ts";
+import type { Prober, ServiceManager } from "./ports.ts";
+import { type AgentEffect, type AgentEvent, recover, transition } from "./transitions.ts";
+import { judgeStart, judgeStop } from "./verdict.ts";
+
+interface EffectContext {
+  readonly fs: FileSystem;
+  readonly paths: ManagedPaths;
+  readonly fetcher: Fetcher;
+  readonly prober: Prober;
+  readonly services: ServiceManager;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly bootId?: string | undefined;
+  readonly bounds?: UpdaterBounds;
+}
+
+interface AgentMachineOptions extends MachineOptions<UpdaterRecord> {
+  readonly store: JournalStore;
+  readonly context: EffectContext;
+}
+
+export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEvent, AgentEffect> {
+  protected override readonly transition = transition;
+  readonly #store: JournalStore;
+  readonly #context: EffectContext;
+  readonly #backoff: Backoff;
+
+  constructor(options: AgentMachineOptions) {
+    const { clock, bounds } = options.context;
+    super(options, clock);
+    this.#store = options.store;
+    this.#context = options.context;
+    this.#backoff = new Backoff(clock, {
+      minMs: loweredBound(ROLLBACK_RETRY_MIN_MS, bounds?.rollbackRetryMinMs),
+      maxMs: loweredBound(ROLLBACK_RETRY_MAX_MS, bounds?.rollbackRetryMaxMs),
+    });
+  }
+
+  /**
+   * Restores the link after an interrupted upgrade. This must finish before the updater is READY.
+   *
+   * @returns a function that restarts the agent. Call it after READY, because a starting agent queries the updater.
+   */
+  recover(): Promise<() => void> {
+    return this.resume(recover(this.record, this.#context.clock.nowMs()), ({ kind }) => kind === "RestorePrevious");
+  }
+
+  /** Abandons what is in progress and switches to the binary at `path`. Returns false if nothing needs repair. */
+  repair(path: string): Promise<boolean> {
+    return this.preempt({ kind: "RepairRequested", path }, () => {
+      this.#backoff.reset();
+      // A start that is waiting for READY ends only when it times out or the service is stopped.
+      return this.#context.services.stop();
+    });
+  }
+
+  /** Waits until no transaction is active, the signal aborts or the machine stops. */
+  idle(signal: AbortSignal): Promise<void> {
+    return this.until((record) => !isActive(record), signal);
+  }
+
+  /** Detects a disk that has gone read-only, and brings the journal up to date once it is writable again. */
+  async checkJournal(): Promise<void> {
+    const store = this.#store;
+    try {
+      if (store.problem === undefined) await store.checkWritable();
+      else await this.betweenCommits(() => store.store(this.record, { spare: true }));
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+    }
+    const { log } = this.#context;
+    if (store.problem === undefined) log.state("journal", "the journal is writable", {}, "debug");
+    else log.state("journal", "upgrades are blocked until the journal is writable", { error: store.problem }, "error");
+  }
+
+  protected override async persist(next: UpdaterRecord): Promise<void> {
+    // An outage whose error text keeps changing must not use up the reserve that is needed to record its end.
+    const spare = differsOnlyInDetail(this.record, next);
+    try {
+      await this.#store.store(next, { spare });
+    } catch (error) {
+      const mayProceed = spare || isRollback(next);
+      if (!mayProceed || !isFleetError(error)) throw error;
+      this.#context.log.state("unjournaled", "continuing without the journal", { error: this.#store.problem }, "error");
+    }
+  }
+
+  protected override onPersistError(error: unknown): AgentEvent {
+    if (!isFleetError(error)) throw error;
+    return { kind: "JournalRefused", error: this.#store.problem ?? errorText(error) };
+  }
+
+  protected override onChange({ transaction: previous }: UpdaterRecord, event?: AgentEvent): void {
+    if (this.record.transaction === null) return;
+    const { phase, attemptId, targetVersion, reason, error } = statusOf(this.record.transaction);
+    if (previous !== null && publicPhase(previous) === phase) return;
+    this.#backoff.reset();
+    const fields = defined({ phase, attemptId, targetVersion, event: event?.kind, reason, error });
+    this.#context.log.info("upgrade phase", fields);
+  }
+
+  protected override async execute(effect: AgentEffect, signal: AbortSignal): Promise<AgentEvent> {
+    const { prober, services, log, bootId } = this.#context;
+    log.debug("effect", { effect: effect.kind });
+    switch (effect.kind) {
+      case "PrepareCandidate":
+        return await this.#prepare(effect.attempt, effect.targetPath, signal);
+      case "ProbeCandidate": {
+        const outcome = await prober.probe(effect.targetPath, effect.targetVersion, signal);
+        if (outcome.kind === "passed") return { kind: "ProbePassed" };
+        const { kind: _, ...failure } = outcome;
+        return { kind: "ProbeFailed", failure };
+      }
+      case "StopService":
+        return judgeStop(await services.stop());
+      case "SelectBinary": {
+        const error = await this.#select(effect.path);
+        return error === undefined ? { kind: "BinarySelected" } : { kind: "SelectionFailed", error };
+      }
+      case "RestorePrevious": {
+        const error = await this.#select(effect.path);
+        return error === undefined ? { kind: "PreviousRestored" } : { kind: "RestoreFailed", error };
+      }
+      case "StartService": {
+        const event = judgeStart(await services.start(), services.unit);
+        return event.kind === "ServiceStarted" ? { ...event, bootId } : event;
+      }
+      case "LeaveService":
+        await services.leaveRunning();
+        return { kind: "ServiceLeft" };
+      case "Wait":
+        await this.#backoff.pause(signal);
+        return { kind: "RetryDue" };
+    }
+  }
+
+  async #prepare(attempt: AgentUpgradeAttempt, targetPath: string, signal: AbortSignal): Promise<AgentEvent> {
+    try {
+      const prepared = await prepareCandidate(this.#context, attempt, targetPath, signal);
+      this.#context.log.info("candidate prepared", { ...prepared, targetPath });
+      return { kind: "CandidatePrepared" };
+    } catch (error) {
+      return { kind: "PreparationFailed", failure: failureOf(error) };
+    }
+  }
+
+  /** Points the link at a binary. Returns an error message if that fails. */
+  async #select(path: string): Promise<string | undefined> {
+    const { fs, paths: { agentLink }, log } = this.#context;
+    try {
+      if ((await fs.stat(path))?.kind !== "file") return `${path} does not exist`;
+      await selectLink(fs, agentLink, path);
+    } catch (error) {
+      const problem = bounded(errorText(error));
+      // A disk that went read-only may refuse to sync a link that already selects the right binary.
+      const isSelected = isFleetError(error, "E_FSYNC") && await fs.readLink(agentLink).catch(() => null) === path;
+      if (!isSelected) return problem;
+      log.warn("the link may revert after a power cut", { link: agentLink, error: problem });
+    }
+    return undefined;
+  }
+}
+
+function failureOf(error: unknown): Failure {
+  if (!isFleetError(error)) return { reason: "Internal", failureClass: "internal", error: errorText(error) };
+  return { reason: reasonOfCode(error.code), failureClass: error.failureClass, error: errorText(error) };
+}
+
+function isRollback({ transaction }: UpdaterRecord): boolean {
+  const phase = transaction?.phase;
+  return phase === "rolling-back" || phase === "failed" || phase === "rollback-failed";
+}

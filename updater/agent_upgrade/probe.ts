@@ -1,0 +1,225 @@
+/**
+ * Runs a candidate's self-test as the agent's user, and decides whether a failure is the candidate's fault (`version`)
+ * or the device's (`environment`).
+ *
+ * @module
+ */
+import { type SelfTestCheck, type SelfTestReport, selfTestReport } from "../../contracts/agent_upgrade.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
+import { type Architecture, bounded } from "../../contracts/formats.ts";
+import {
+  EXEC_BUSY_PAUSE_MS,
+  EXEC_BUSY_RETRY_MS,
+  PROBE_OUTPUT_MAX_BYTES,
+  PROBE_TIMEOUT_MS,
+  SELF_TEST_REPORT_MAX_BYTES,
+} from "../../contracts/limits.ts";
+import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/readiness.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import { loweredBound } from "../../lib/config/bounds.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { agentCommand, type AgentSurroundings, executableProblem, newInvocationId } from "../services/agent_command.ts";
+import { lastLines, runBounded, type RunOutcome } from "../services/run_bounded.ts";
+import type { CandidateRunner, ProbeOutcome, Prober } from "./ports.ts";
+import { boundedPostMortem } from "./verdict.ts";
+
+export interface SelfTestProberOptions extends AgentSurroundings {
+  /** The real configuration, which the self-test parses. */
+  readonly configPath: string;
+  /** Lowers {@link PROBE_TIMEOUT_MS}. */
+  readonly timeoutMs?: number | undefined;
+  /** Defaults to this machine's architecture. */
+  readonly arch?: Architecture;
+  readonly clock?: Clock;
+  /** Defaults to a child process. */
+  readonly runner?: CandidateRunner | undefined;
+}
+
+/** ETXTBSY, as reported by the runtime and by setpriv. */
+const SPAWN_BUSY_REGEXP = /os error 26\b/;
+const EXEC_BUSY_REGEXP = /^setpriv: .*: Text file busy\s*$/;
+const SETPRIV_CANNOT_EXECUTE = 126;
+/** EAGAIN, ENOMEM, ENFILE and EMFILE. */
+const SPAWN_EXHAUSTED_REGEXP = /os error (?:11|12|23|24)\b/;
+
+/** A prober that runs `<candidate> --self-test --config <path>`. */
+export function selfTestProber(options: SelfTestProberOptions): Prober {
+  const { arch = Deno.build.arch, clock = systemClock, runner = childRunner(options, clock) } = options;
+  const args = ["--self-test", "--config", options.configPath];
+  const timeoutMs = loweredBound(PROBE_TIMEOUT_MS, options.timeoutMs);
+  return {
+    async probe(path, version, signal) {
+      const problem = await executableProblem(path, arch);
+      if (problem !== undefined) return notStarted("version", "NotExecutable", `${path} ${problem}`);
+      try {
+        const run = await retryWhileBusy(clock, () => runner(path, args, { timeoutMs, signal }));
+        return judgeProbe(run, { version, arch });
+      } catch (error) {
+        return judgeSpawnError(path, error);
+      }
+    },
+  };
+}
+
+function childRunner(surroundings: AgentSurroundings, clock: Clock): CandidateRunner {
+  return (path, args, { timeoutMs, signal }) => {
+    const mark = { name: "INVOCATION_ID", value: newInvocationId() };
+    return runBounded(agentCommand(path, args, surroundings, { [mark.name]: mark.value }), {
+      timeoutMs,
+      maxOutputBytes: PROBE_OUTPUT_MAX_BYTES,
+      clock,
+      signal,
+      mark,
+    });
+  };
+}
+
+/** A process forked while the updater was writing the binary holds it open until that process calls exec. */
+async function retryWhileBusy(clock: Clock, start: () => Promise<RunOutcome>): Promise<RunOutcome> {
+  const endMs = clock.monotonicMs() + EXEC_BUSY_RETRY_MS;
+  for (;;) {
+    const isLastTry = clock.monotonicMs() >= endMs;
+    try {
+      const run = await start();
+      if (isLastTry || !isBusy(run)) return run;
+    } catch (error) {
+      if (isLastTry || !SPAWN_BUSY_REGEXP.test(errorText(error))) throw error;
+    }
+    await clock.sleep(EXEC_BUSY_PAUSE_MS);
+  }
+}
+
+function isBusy(run: RunOutcome): boolean {
+  return run.end === "exit" && run.exitCode === SETPRIV_CANNOT_EXECUTE &&
+    EXEC_BUSY_REGEXP.test(new TextDecoder().decode(run.stderr));
+}
+
+function judgeSpawnError(path: string, error: unknown): ProbeOutcome {
+  if (isFleetError(error) && error.failureClass === "environment") {
+    return notStarted("environment", "ProbeUnavailable", errorText(error));
+  }
+  if (SPAWN_EXHAUSTED_REGEXP.test(errorText(error))) {
+    return notStarted("environment", "ResourcesExhausted", "the self-test cannot start: out of system resources");
+  }
+  return notStarted("version", "NotExecutable", `${path} cannot be started`);
+}
+
+function notStarted(failureClass: "version" | "environment", reason: UpgradeReason, error: string): ProbeOutcome {
+  return {
+    kind: "failed",
+    reason,
+    error: bounded(error),
+    failureClass,
+    postMortem: { stage: "probe", result: "exec" },
+  };
+}
+
+interface ProbeTarget {
+  readonly version: string;
+  readonly arch: Architecture;
+}
+
+/** Judges a self-test that ran. Pure. */
+export function judgeProbe(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
+  switch (run.end) {
+    case "canceled":
+      return failed(run, "internal", "ProbeCanceled", "the updater is stopping");
+    case "timeout":
+      return failed(run, "version", "ProbeTimeout", `the self-test timed out after ${run.durationMs} ms`);
+    case "output":
+      return failed(
+        run,
+        "version",
+        "ProbeOutputTooLarge",
+        `the self-test printed more than ${PROBE_OUTPUT_MAX_BYTES} bytes`,
+      );
+    case "signal":
+      // Almost always the OOM killer: the candidate needs memory alongside the running agent.
+      if (run.signal === "SIGKILL") {
+        return failed(run, "environment", "EnvironmentUnavailable", "the self-test was killed, probably out of memory");
+      }
+      return failed(run, "version", "ProbeKilled", `the self-test was killed by ${run.signal ?? "a signal"}`);
+    case "exit":
+      return judgeExit(run, target);
+  }
+}
+
+function judgeExit(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
+  let report: SelfTestReport;
+  try {
+    report = decodeBytes(selfTestReport, run.stdout, SELF_TEST_REPORT_MAX_BYTES);
+  } catch (error) {
+    if (run.exitCode === EXIT_ENVIRONMENT) {
+      const message = `the self-test exited with ${EXIT_ENVIRONMENT}: its environment is unavailable`;
+      return failed(run, "environment", "EnvironmentUnavailable", message);
+    }
+    const problem = run.stdout.byteLength === 0 ? "no output" : errorText(error);
+    return failed(
+      run,
+      "version",
+      "ReportInvalid",
+      `the self-test exited with ${run.exitCode} and its report cannot be read: ${problem}`,
+    );
+  }
+  return judgeReport(run, report, target);
+}
+
+function judgeReport(run: RunOutcome, report: SelfTestReport, target: ProbeTarget): ProbeOutcome {
+  if (report.version !== target.version) {
+    const error = `the candidate is version ${report.version}, expected ${target.version}`;
+    return failed(run, "version", "VersionMismatch", error);
+  }
+  if (report.arch !== target.arch) {
+    const error = `the candidate is built for ${report.arch}, but this device is ${target.arch}`;
+    return failed(run, "version", "ArchMismatch", error);
+  }
+  const bad = report.checks.filter(({ result }) => result === "failed");
+  // If both kinds of check failed, report the one that is the binary's fault.
+  const worst = bad.find((check) => !isEnvironment(check)) ?? bad[0];
+  if (worst !== undefined) {
+    const error = `self-test check ${worst.name} failed: ${worst.reason ?? "no reason given"}`;
+    return isEnvironment(worst)
+      ? failed(run, "environment", "EnvironmentUnavailable", error, worst)
+      : failed(run, "version", "SelfTestFailed", error, worst);
+  }
+  if (!report.passed) {
+    return failed(run, "version", "SelfTestFailed", "the self-test did not pass and names no failed check");
+  }
+  if (run.exitCode !== 0) {
+    return failed(run, "version", "SelfTestFailed", `the self-test passed and then exited with ${run.exitCode}`);
+  }
+  return { kind: "passed" };
+}
+
+function isEnvironment({ name, failureClass }: SelfTestCheck): boolean {
+  if (failureClass !== undefined) return failureClass === "environment";
+  const step = READINESS_STEPS.find((known) => known === name);
+  return step !== undefined && ENVIRONMENT_STEPS.has(step);
+}
+
+function failed(
+  run: RunOutcome,
+  failureClass: FailureClass,
+  reason: UpgradeReason,
+  error: string,
+  check?: SelfTestCheck,
+): ProbeOutcome {
+  const postMortem = boundedPostMortem(defined({
+    stage: "probe",
+    result: resultWord(run),
+    durationMs: run.durationMs,
+    lastLines: lastLines(run.stderr.byteLength > 0 ? run.stderr : run.stdout),
+    exitCode: run.exitCode,
+    signal: run.signal,
+    failedCheck: check && { name: check.name, reason: check.reason ?? "no reason given" },
+  }));
+  return { kind: "failed", reason, error: bounded(error.toWellFormed()), failureClass, postMortem };
+}
+
+/** The result in systemd's terms, where it has one. */
+function resultWord({ end, exitCode }: RunOutcome): string {
+  if (end !== "exit") return end;
+  return exitCode === 0 ? "success" : "exit-code";
+}

@@ -1,0 +1,315 @@
+/**
+ * The events, effects and transition table of an agent upgrade. Pure and total: a state ignores an event that it has no
+ * row for, which can only be the late result of an effect that no longer matters.
+ *
+ * The table is rendered to `tests/golden/updater_transitions.txt`, so that a change of behaviour shows in review.
+ *
+ * @module
+ */
+import { type AgentUpgradeAttempt, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { JOURNAL_HISTORY_MAX, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import type { AttemptOutcome, DurablePhase } from "../../contracts/updater_protocol.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
+import { type Failure, publicPhase, type Step, type Transaction, type UpdaterRecord } from "./journal.ts";
+
+export type AgentEvent =
+  | {
+    readonly kind: "AttemptAccepted";
+    readonly attempt: AgentUpgradeAttempt;
+    readonly digest: string;
+    readonly previousPath: string;
+    readonly targetPath: string;
+    /** The link selects the target, its bytes match, and that version is running. */
+    readonly alreadySelected: boolean;
+    readonly bootId?: string | undefined;
+  }
+  /** The candidate is verified and durable at the target path. */
+  | { readonly kind: "CandidatePrepared" }
+  | { readonly kind: "PreparationFailed"; readonly failure: Failure }
+  | { readonly kind: "ProbePassed" }
+  | { readonly kind: "ProbeFailed"; readonly failure: Failure }
+  /** No agent process is left. */
+  | { readonly kind: "ServiceStopped" }
+  | { readonly kind: "StopFailed"; readonly error: string }
+  | { readonly kind: "BinarySelected" }
+  | { readonly kind: "SelectionFailed"; readonly error: string }
+  | { readonly kind: "PreviousRestored" }
+  | { readonly kind: "RestoreFailed"; readonly error: string }
+  /** The agent sent READY. */
+  | { readonly kind: "ServiceStarted"; readonly invocationId?: string; readonly bootId?: string | undefined }
+  | { readonly kind: "StartFailed"; readonly failure: Failure }
+  | { readonly kind: "ServiceLeft" }
+  /** A start or stop job was canceled, refused or lost, which says nothing about the binary. */
+  | { readonly kind: "JobInconclusive"; readonly error: string }
+  /** The record for the next step forward could not be written. */
+  | { readonly kind: "JournalRefused"; readonly error: string }
+  | { readonly kind: "RetryDue" }
+  /** Root chose a binary, to leave `rollback-failed` or a switch that never finishes. */
+  | { readonly kind: "RepairRequested"; readonly path: string };
+
+export type AgentEffect =
+  /** Fetch, verify and durably install the candidate, or verify the one already installed. */
+  | { readonly kind: "PrepareCandidate"; readonly attempt: AgentUpgradeAttempt; readonly targetPath: string }
+  | { readonly kind: "ProbeCandidate"; readonly targetPath: string; readonly targetVersion: string }
+  | { readonly kind: "StopService" }
+  /** Atomically and durably point the link at a binary. */
+  | { readonly kind: "SelectBinary"; readonly path: string }
+  /** The same during recovery, before the updater is READY. */
+  | { readonly kind: "RestorePrevious"; readonly path: string }
+  | { readonly kind: "StartService"; readonly role: "candidate" | "previous" }
+  /** Let the service manager run whatever the link selects, so that even a quarantined device can report. */
+  | { readonly kind: "LeaveService" }
+  /** Back off before a retry. */
+  | { readonly kind: "Wait" };
+
+export type AgentOutcome = Outcome<UpdaterRecord, AgentEffect>;
+
+type EventOf<Kind extends AgentEvent["kind"]> = Timed<Extract<AgentEvent, { kind: Kind }>>;
+type Next = readonly [transaction: Transaction, effect?: AgentEffect];
+type State = Rows<Transaction, AgentEvent, Next>;
+
+const STOP: AgentEffect = { kind: "StopService" };
+const WAIT: AgentEffect = { kind: "Wait" };
+const LEAVE: AgentEffect = { kind: "LeaveService" };
+const START_PREVIOUS: AgentEffect = { kind: "StartService", role: "previous" };
+const START_CANDIDATE: AgentEffect = { kind: "StartService", role: "candidate" };
+
+const PREPARATION_INTERRUPTED = environmental("Interrupted", "the updater stopped during the preparation");
+const ACTIVATION_INTERRUPTED = environmental("Interrupted", "the updater stopped during the activation");
+
+const PREPARING: State = {
+  CandidatePrepared: (now) => [now, probe(now)],
+  PreparationFailed: (now, { atMs, failure }) => fail(now, atMs, failure),
+  ProbePassed: (now, { atMs }) => [moveTo(now, atMs, { phase: "activating", step: "stopping" }), STOP],
+  ProbeFailed: (now, { atMs, failure }) => fail(now, atMs, failure),
+  JournalRefused: (now, { atMs, error }) => fail(now, atMs, environmental("JournalUnwritable", error)),
+  // Recovery: an interrupted preparation is not resumed. The link is restored first, then the failure is recorded.
+  PreviousRestored: (now, { atMs }) => [
+    moveTo(now, atMs, { phase: "failed", step: "restart", failure: PREPARATION_INTERRUPTED }),
+    START_PREVIOUS,
+  ],
+  RestoreFailed: (now, { atMs, error }) => [quarantine(now, atMs, error, PREPARATION_INTERRUPTED), LEAVE],
+};
+
+const STOPPING: State = {
+  ServiceStopped: (now, { atMs }) => [
+    moveTo(now, atMs, { phase: "activating", step: "starting" }),
+    select(now.targetPath),
+  ],
+  // The old process may still be changing workloads, so the candidate must not start next to it.
+  StopFailed: (now, { atMs, error }) => rollBack(now, atMs, environmental("StopTimedOut", error)),
+  JobInconclusive: retry,
+  // The agent is already down, and a switch that cannot be recorded is not made.
+  JournalRefused: (now, { atMs, error }) => rollBack(now, atMs, environmental("JournalUnwritable", error)),
+  RetryDue: (now) => [now, STOP],
+  RepairRequested: rollBackToChosen,
+};
+
+const STARTING: State = {
+  BinarySelected: (now) => [now, START_CANDIDATE],
+  SelectionFailed: (now, { atMs, error }) => rollBack(now, atMs, environmental("SwitchFailed", error)),
+  ServiceStarted: (now, event) => finish(now, event, "committed"),
+  StartFailed: (now, { atMs, failure }) => rollBack(now, atMs, failure),
+  JobInconclusive: retry,
+  // The candidate is READY. A missing record is no reason to stop a working agent.
+  JournalRefused: retry,
+  // Repeat the whole switch: after a lost job, the link may select either binary.
+  RetryDue: (now) => [now, select(now.targetPath)],
+  RepairRequested: rollBackToChosen,
+};
+
+const ROLLING_BACK: State = {
+  PreviousRestored: (now) => [now, STOP],
+  RestoreFailed: (now, { atMs, error }) => [quarantine(now, atMs, error), LEAVE],
+  ServiceStopped: (now) => [now, select(now.previousPath)],
+  // Never run two agents: nothing starts until the stop has finished.
+  StopFailed: retry,
+  BinarySelected: (now) => [now, START_PREVIOUS],
+  SelectionFailed: (now, { atMs, error }) => [quarantine(now, atMs, error), LEAVE],
+  ServiceStarted: (now, event) => finish(now, event, "failed"),
+  StartFailed: previousFailed,
+  JobInconclusive: retry,
+  RetryDue: (now) => [now, STOP],
+  RepairRequested: rollBackToChosen,
+};
+
+/** `failed`, but the previous agent has yet to be started. */
+const RESTARTING: State = {
+  ServiceStarted: (now, event) => finish(now, event, "failed"),
+  StartFailed: previousFailed,
+  JobInconclusive: retry,
+  RetryDue: (now) => [now, STOP],
+  ServiceStopped: (now) => [now, START_PREVIOUS],
+  StopFailed: retry,
+  RepairRequested: rollBackToChosen,
+};
+
+/** Only a repair moves a quarantined device, and only READY from the chosen binary lifts the quarantine. */
+const ROLLBACK_FAILED: State = {
+  RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: iso(atMs) }, STOP],
+  ServiceStopped: (now) => [now, select(now.previousPath)],
+  // The stop may still complete, which would leave the device without an agent.
+  StopFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
+  BinarySelected: (now) => [now, START_PREVIOUS],
+  SelectionFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
+  ServiceStarted: (now, event) => finish(now, event, "failed"),
+  StartFailed: (now, { atMs, failure }) => [withDetail(now, atMs, failure.error)],
+  // The repair may have stopped the agent, and nothing else would start it.
+  JobInconclusive: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
+};
+
+const AT_REST: State = {};
+
+function stateOf({ phase, step }: Transaction): State {
+  const table: Record<DurablePhase, State> = {
+    "preparing": PREPARING,
+    "activating": step === "stopping" ? STOPPING : STARTING,
+    "committed": AT_REST,
+    "rolling-back": ROLLING_BACK,
+    "failed": step === "restart" ? RESTARTING : AT_REST,
+    "rollback-failed": ROLLBACK_FAILED,
+  };
+  return table[phase];
+}
+
+export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): AgentOutcome {
+  const now = record.transaction;
+  if (event.kind === "AttemptAccepted") {
+    // Admission has already checked this; the table does not rely on it.
+    return now === null || stateOf(now) === AT_REST ? begin(record, event) : { record };
+  }
+  if (now === null) return { record };
+  const [next, effect] = applyRow<Transaction, AgentEvent, Next>(stateOf(now), now, event) ?? [now];
+  if (next === now) return { record, effect };
+  const hasEnded = publicPhase(next) !== publicPhase(now) && isTerminalPhase(publicPhase(next));
+  return { record: hasEnded ? ended(record, next) : { ...record, transaction: next }, effect };
+}
+
+/** How a starting updater continues from the journal. An unfinished upgrade is always rolled back. */
+export function recover(record: UpdaterRecord, atMs: number): AgentOutcome {
+  const now = record.transaction;
+  if (now === null) return { record };
+  const restore: AgentEffect = { kind: "RestorePrevious", path: now.previousPath };
+  switch (now.phase) {
+    case "preparing":
+    case "rolling-back":
+      return { record, effect: restore };
+    case "activating": {
+      const transaction = moveTo(now, atMs, { phase: "rolling-back", failure: ACTIVATION_INTERRUPTED });
+      return { record: { ...record, transaction }, effect: restore };
+    }
+    case "failed":
+      return now.step === "restart" ? { record, effect: START_PREVIOUS } : { record };
+    case "committed":
+      return { record };
+    case "rollback-failed":
+      // The updater may have died between the record and this effect.
+      return { record, effect: LEAVE };
+  }
+}
+
+function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentOutcome {
+  const { attempt, digest, previousPath, targetPath, bootId, atMs } = event;
+  const at = iso(atMs);
+  const transaction: Transaction = defined({
+    attempt,
+    digest,
+    phase: "preparing",
+    step: "none",
+    previousPath,
+    targetPath,
+    startedAt: at,
+    updatedAt: at,
+    transitions: [{ phase: "preparing", at }],
+    bootId,
+  });
+  if (event.alreadySelected) return { record: ended(record, moveTo(transaction, atMs, { phase: "committed" })) };
+  return { record: { ...record, transaction }, effect: { kind: "PrepareCandidate", attempt, targetPath } };
+}
+
+/** Replaces both ids together: an invocation id next to another boot's id would point at the wrong log. */
+function finish(now: Transaction, started: EventOf<"ServiceStarted">, phase: "committed" | "failed"): Next {
+  const { bootId, invocationId, atMs } = started;
+  return [moveTo(defined({ ...now, bootId, invocationId }), atMs, { phase })];
+}
+
+function fail(now: Transaction, atMs: number, failure: Failure): Next {
+  return [moveTo(now, atMs, { phase: "failed", failure })];
+}
+
+function rollBack(now: Transaction, atMs: number, failure: Failure): Next {
+  return [moveTo(now, atMs, { phase: "rolling-back", failure }), STOP];
+}
+
+/** The binary that root chose takes the place of the previous one. */
+function rollBackToChosen(now: Transaction, { atMs, path }: EventOf<"RepairRequested">): Next {
+  return rollBack({ ...now, previousPath: path }, atMs, environmental("RepairRequested", `root selected ${path}`));
+}
+
+/** An outage is not a bad binary, so the phase stays. Only a new error is written, which spares the disk. */
+function retry(now: Transaction, { error }: { readonly error: string }): Next {
+  const detail = bounded(error);
+  return [now.detail === detail ? now : { ...now, detail }, WAIT];
+}
+
+/** A previous agent that crashes quarantines the device. One that is merely slow, or cut off, is retried. */
+function previousFailed(now: Transaction, { atMs, failure }: EventOf<"StartFailed">): Next {
+  if (failure.failureClass === "environment" || failure.postMortem?.result === "timeout") return retry(now, failure);
+  return [quarantine(now, atMs, failure.error)];
+}
+
+function quarantine(now: Transaction, atMs: number, error: string, failure?: Failure): Transaction {
+  return withDetail(moveTo(now, atMs, { phase: "rollback-failed", failure }), atMs, error);
+}
+
+function withDetail(now: Transaction, atMs: number, detail: string): Transaction {
+  return { ...now, updatedAt: iso(atMs), detail: bounded(detail) };
+}
+
+interface Move {
+  readonly phase: DurablePhase;
+  readonly step?: Step;
+  readonly failure?: Failure | undefined;
+}
+
+/** Enters a phase. Keeps the transaction's first failure and clears what it was waiting for. */
+function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure }: Move): Transaction {
+  const entered = defined({ phase: publicPhase({ phase, step }), at: iso(atMs), code: failure?.reason });
+  const transitions = entered.phase === publicPhase(now)
+    ? now.transitions
+    : [...now.transitions, entered].slice(-TRANSITIONS_MAX);
+  const finding = now.finding ?? (failure && { ...failure, error: bounded(failure.error) });
+  return defined({ ...now, phase, step, updatedAt: entered.at, transitions, finding, detail: undefined });
+}
+
+/** Adds the outcome to the history. An attempt has one entry, so a repair replaces its `rollback-failed`. */
+function ended({ history }: UpdaterRecord, transaction: Transaction): UpdaterRecord {
+  const outcome: AttemptOutcome = defined({
+    attemptId: transaction.attempt.attemptId,
+    attemptDigest: transaction.digest,
+    phase: publicPhase(transaction),
+    at: transaction.updatedAt,
+    reason: transaction.finding?.reason,
+  });
+  const others = history.filter(({ attemptId }) => attemptId !== outcome.attemptId);
+  return { transaction, history: [...others, outcome].slice(-JOURNAL_HISTORY_MAX) };
+}
+
+function probe({ targetPath, attempt }: Transaction): AgentEffect {
+  return { kind: "ProbeCandidate", targetPath, targetVersion: attempt.targetVersion };
+}
+
+function select(path: string): AgentEffect {
+  return { kind: "SelectBinary", path };
+}
+
+function environmental(reason: UpgradeReason, error: string): Failure {
+  return { reason, failureClass: "environment", error };
+}
+
+function iso(atMs: number): string {
+  return new Date(atMs).toISOString();
+}

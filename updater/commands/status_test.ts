@@ -1,0 +1,84 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import type { UpdaterState } from "../../contracts/updater_protocol.ts";
+import { SAMPLE_LEDGERS } from "../../tests/fakes/ledger_samples.ts";
+import { SAMPLE_RECORDS } from "../../tests/fakes/upgrade_samples.ts";
+import { updaterStateOf } from "../agent_upgrade/upgrade_service.ts";
+import { statusOfRun } from "../system_upgrade/ledger.ts";
+import { renderReport, renderState } from "./status.ts";
+
+const IDLE: UpdaterState = {
+  updaterVersion: "1.0.0",
+  capabilities: ["https", "AptFullUpgradeV1"],
+  busy: false,
+  quarantined: false,
+  transaction: null,
+};
+
+function rendered(name: string): string {
+  const run = SAMPLE_LEDGERS[name]?.run;
+  if (run === undefined || run === null) throw new RangeError(name);
+  return renderState({ ...IDLE, systemUpgrade: statusOfRun(run) });
+}
+
+Deno.test("renderState() shows a person how the last system upgrade went, and where to read on", () => {
+  assertEquals(renderState(IDLE).split("\n"), ["updater    1.0.0 (https, AptFullUpgradeV1)", "upgrade    none yet"]);
+  assertEquals(rendered("failed").split("\n").slice(2), [
+    "system     failed since 2026-06-01T12:00:01.000Z (UpgradeFailed)",
+    "run        7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f",
+    "error      policy: E: Sub-process /usr/bin/dpkg returned an error code (1)",
+    "command    apt-get full-upgrade: exit code 100",
+    "  | dpkg: error",
+    "packages   not checked yet",
+    "log        journalctl -u fleet-system-upgrade-7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f.service",
+  ]);
+  assertStringIncludes(rendered("upgrading"), "packages   2 upgraded");
+  assertStringIncludes(rendered("succeeded"), "(NothingToDo)");
+});
+
+Deno.test("renderState() says what root does about a ledger that cannot be trusted", () => {
+  const shown = renderState({ ...IDLE, ledgerProblem: "Cannot trust the ledger /x: its checksum is wrong" });
+  assertStringIncludes(shown, "ledger     Cannot trust the ledger");
+  assertStringIncludes(shown, "fleet-updater repair --renew-ledger");
+});
+
+const FOREIGN = "\u001b]0;x\u0007a\u009b2J\nupgrade    to 9.9.9: complete\u202e";
+const ESCAPED = "\\u001b]0;x\\u0007a\\u009b2J\\nupgrade    to 9.9.9: complete\\u202e";
+
+Deno.test("what agents and candidates said cannot steer root's terminal, nor add a line", () => {
+  const record = SAMPLE_RECORDS["rollback-failed"];
+  const state = updaterStateOf(record ?? { transaction: null, history: [] }, {
+    updaterVersion: "1.0.0",
+    capabilities: ["https"],
+  });
+  const status: Partial<AgentUpgradeStatus> = {
+    error: FOREIGN,
+    detail: FOREIGN,
+    postMortem: {
+      stage: "start",
+      result: "exit-code",
+      statusText: FOREIGN,
+      failedCheck: { name: "nats", reason: FOREIGN },
+      lastLines: [FOREIGN],
+    },
+  };
+  const transaction = state.transaction === null ? null : {
+    ...state.transaction,
+    status: { ...state.transaction.status, ...status },
+  };
+  const said = { ...state, transaction };
+  const service = { unit: "fleet-agent.service", active: "active", restarts: 1, statusText: FOREIGN };
+  const report = { state: said, selectedPath: `/${FOREIGN}`, binaries: [], moreBinaries: 0, service };
+  for (const [text, times] of [[renderState(said), 5], [renderReport(report), 7]] as const) {
+    assertEquals(text.split(ESCAPED).length - 1, times);
+    assertEquals(/[^\P{Cc}\n]|\u202e/u.test(text), false);
+    assertEquals(text.split("\n").filter((line) => line.startsWith("upgrade ")).length, 1);
+  }
+});
+
+Deno.test("renderState() names a link and a disk that keep upgrades from beginning", () => {
+  const lines = renderState({ ...IDLE, linkProblem: "it selects nothing", journalProblem: "it is read-only" }).split(
+    "\n",
+  );
+  assertEquals(lines.slice(2, 4), ["link       it selects nothing", "journal    it is read-only"]);
+});

@@ -1,0 +1,200 @@
+/**
+ * The loop under agent upgrades and system upgrades: apply an event, persist the next record, run the effect, and feed
+ * its result back as the next event.
+ *
+ * The record is the whole state and every effect is idempotent, so after a crash at any point a new machine can
+ * continue from the stored record alone.
+ *
+ * @module
+ */
+import { FleetError } from "../../contracts/errors.ts";
+import { onAbort } from "../../lib/async.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { Mutex } from "./mutex.ts";
+
+/** An event with the time it was observed, in ms since the epoch. Transition tables read no clock. */
+export type Timed<Event> = Event & { readonly atMs: number };
+
+/** The result of a transition. Returning the same record object means that there is nothing to persist. */
+export interface Outcome<State, Effect> {
+  readonly record: State;
+  /** Runs once the record is durable. */
+  readonly effect?: Effect | undefined;
+}
+
+/** One state of a transition table: a row for each kind of event that the state handles. */
+export type Rows<State, Event extends { kind: string }, Result> = {
+  readonly [Kind in Event["kind"]]?: (state: State, event: Timed<Extract<Event, { kind: Kind }>>) => Result;
+};
+
+/** Applies the row for an event. Returns undefined if the state ignores the event. */
+export function applyRow<State, Event extends { kind: string }, Result>(
+  rows: Rows<State, Event, Result>,
+  state: State,
+  event: Timed<Event>,
+): Result | undefined {
+  // The compiler cannot see that looking a row up by `event.kind` yields the row for this event's type.
+  const row = rows[event.kind as Event["kind"]] as ((state: State, event: Timed<Event>) => Result) | undefined;
+  return row?.(state, event);
+}
+
+export interface MachineOptions<State> {
+  /** The record as read from disk. */
+  readonly record: State;
+  /** Called when the machine cannot continue. The process must exit and recover from disk. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Applies one event at a time and runs one effect at a time. A subclass supplies the table, store and effects. */
+export abstract class DurableMachine<State, Event, Effect> {
+  readonly #clock: Pick<Clock, "nowMs">;
+  readonly #onFatal: (error: unknown) => void;
+  readonly #commits = new Mutex();
+  readonly #stopping = new AbortController();
+  readonly #watchers = new Set<() => void>();
+  #preempted = new AbortController();
+  #running: Promise<unknown> = Promise.resolve();
+  #record: State;
+
+  constructor({ record, onFatal }: MachineOptions<State>, clock: Pick<Clock, "nowMs">) {
+    this.#record = record;
+    this.#onFatal = onFatal;
+    this.#clock = clock;
+  }
+
+  /** The transition table. Pure and total. */
+  protected abstract transition(record: State, event: Timed<Event>): Outcome<State, Effect>;
+
+  /** Makes `next` durable. If this throws, the current record stays and the effect does not run. */
+  protected abstract persist(next: State): Promise<void>;
+
+  /** Runs an effect. An expected failure is an event; anything thrown before the signal aborts is fatal. */
+  protected abstract execute(effect: Effect, signal: AbortSignal): Promise<Event>;
+
+  /** Called after the record has changed. There is no event during recovery. */
+  protected abstract onChange(previous: State, event?: Event): void;
+
+  /** The event to apply instead when an effect's result cannot be persisted. By default that is fatal. */
+  protected onPersistError(error: unknown): Event {
+    throw error;
+  }
+
+  get record(): State {
+    return this.#record;
+  }
+
+  get stopping(): boolean {
+    return this.#stopping.signal.aborted;
+  }
+
+  /**
+   * Applies an external event. Resolves once the record is durable; the effects run in the background.
+   *
+   * @throws {FleetError} If the record cannot be persisted. Nothing has changed in that case.
+   */
+  dispatch(event: Event): Promise<void> {
+    return this.#commits.hold(async () => this.#run(await this.#apply(event)));
+  }
+
+  /** Waits until the record satisfies `condition`, the signal aborts or the machine stops. Never rejects. */
+  async until(condition: (record: State) => boolean, signal: AbortSignal): Promise<void> {
+    const done = Promise.withResolvers<void>();
+    using _aborted = onAbort(signal, done.resolve);
+    using _stopped = onAbort(this.#stopping.signal, done.resolve);
+    const check = () => {
+      if (condition(this.#record)) done.resolve();
+    };
+    check();
+    this.#watchers.add(check);
+    await done.promise;
+    this.#watchers.delete(check);
+  }
+
+  /** Resolves when the effects in progress, and those they lead to, have finished. */
+  async settled(): Promise<void> {
+    await this.#running;
+  }
+
+  /** Aborts the effect in progress and discards its result. The next start recovers from the record. */
+  stop(): Promise<void> {
+    this.#stopping.abort(new FleetError("the updater is stopping", { code: "E_STOPPING", retry: "transient" }));
+    return this.settled();
+  }
+
+  /**
+   * Commits the outcome of recovery, before any event is dispatched, and runs effects for as long as they are urgent.
+   *
+   * @returns a function that starts the remaining effects in the background
+   */
+  protected async resume(
+    recovery: Outcome<State, Effect>,
+    isUrgent: (effect: Effect) => boolean = () => false,
+  ): Promise<() => void> {
+    let effect = await this.#commit(recovery);
+    while (effect !== undefined && isUrgent(effect)) effect = await this.#step(effect, this.#stopping.signal);
+    return () => this.#run(effect);
+  }
+
+  /**
+   * Like {@link dispatch}, but aborts the effect in progress and discards its result.
+   *
+   * @param interrupt Ends an effect that ignores its signal. Called once the record is persisted.
+   * @returns false, with nothing disturbed, if the event has no effect in the current state
+   */
+  protected preempt(event: Event, interrupt: () => Promise<unknown>): Promise<boolean> {
+    return this.#commits.hold(async () => {
+      const outcome = this.#outcomeOf(event);
+      if (outcome.effect === undefined) return false;
+      await this.#commit(outcome, event);
+      this.#preempted.abort();
+      this.#preempted = new AbortController();
+      this.#running = Promise.all([this.#running, interrupt()]);
+      this.#run(outcome.effect);
+      return true;
+    });
+  }
+
+  /** Runs `task` while the record cannot change. */
+  protected betweenCommits(task: () => Promise<void>): Promise<void> {
+    return this.#commits.hold(task);
+  }
+
+  /** Queues a chain of effects behind the one in progress. */
+  #run(effect: Effect | undefined): void {
+    const signal = AbortSignal.any([this.#stopping.signal, this.#preempted.signal]);
+    this.#running = this.#running.then(async () => {
+      while (effect !== undefined && !signal.aborted) effect = await this.#step(effect, signal);
+    }).catch((error) => {
+      if (!signal.aborted) this.#onFatal(error);
+    });
+  }
+
+  /** Runs one effect, applies its result and returns the next effect. */
+  async #step(effect: Effect, signal: AbortSignal): Promise<Effect | undefined> {
+    const event = await this.execute(effect, signal);
+    return await this.#commits.hold(async () => {
+      // Checked under the lock, because a preemption may have been queued ahead of this result.
+      if (signal.aborted) return undefined;
+      return await this.#apply(event).catch((error) => this.#apply(this.onPersistError(error)));
+    });
+  }
+
+  #apply(event: Event): Promise<Effect | undefined> {
+    return this.#commit(this.#outcomeOf(event), event);
+  }
+
+  #outcomeOf(event: Event): Outcome<State, Effect> {
+    return this.transition(this.#record, { ...event, atMs: this.#clock.nowMs() });
+  }
+
+  /** The only place where the record changes. It releases the effect only after the record is persisted. */
+  async #commit({ record, effect }: Outcome<State, Effect>, event?: Event): Promise<Effect | undefined> {
+    const previous = this.#record;
+    if (record === previous) return effect;
+    await this.persist(record);
+    this.#record = record;
+    this.onChange(previous, event);
+    for (const check of this.#watchers) check();
+    return effect;
+  }
+}

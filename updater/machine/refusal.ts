@@ -1,0 +1,71 @@
+/**
+ * How the updater refuses a request, and the admission checks that both kinds of upgrade share.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import type { FailureClass } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater_protocol.ts";
+
+/** Builds a refusal. Every class but `policy` is retryable. `field` names the offending field of the request. */
+export function refuse(
+  code: UpdaterErrorCode,
+  message: string,
+  failureClass: FailureClass = "policy",
+  field?: string,
+): UpdaterRefusal {
+  return defined({ code, message: bounded(message), failureClass, retryable: failureClass !== "policy", field });
+}
+
+/** An admission decision against an attempt. It changes nothing on the device. */
+export interface Refused {
+  readonly kind: "refuse";
+  readonly refusal: UpdaterRefusal;
+}
+
+/** Refuses an attempt that can never run on this device. */
+export function refuseForGood(code: UpdaterErrorCode, message: string, field?: string): Refused {
+  return { kind: "refuse", refusal: refuse(code, message, "policy", field) };
+}
+
+/** Refuses an attempt that may be sent again later. */
+export function refuseForNow(code: UpdaterErrorCode, message: string): Refused {
+  return { kind: "refuse", refusal: refuse(code, message, "environment") };
+}
+
+export function uuidReused(attemptId: string): Refused {
+  return refuseForGood(
+    "E_UUID_REUSED",
+    `attempt ${attemptId} was already accepted with different content`,
+    "attemptId",
+  );
+}
+
+export function wrongDevice(wanted: string, actual: string): Refused {
+  return refuseForGood("E_WRONG_DEVICE", `the attempt is for device ${wanted}, but this is ${actual}`, "deviceId");
+}
+
+/** What decides whether an upgrade of either kind can start now. */
+export interface Availability {
+  readonly stopping: boolean;
+  readonly quarantined: boolean;
+  readonly agentUpgradeActive: boolean;
+  readonly systemUpgradeActive: boolean;
+  /** Whether the store that would record the attempt has all its reserve slots. */
+  readonly reserveComplete: boolean;
+}
+
+/** Refuses an attempt while the updater is unavailable. Only one upgrade, of either kind, runs at a time. */
+export function refuseIfUnavailable(now: Availability, store: "journal" | "ledger"): Refused | undefined {
+  if (now.stopping) return refuseForNow("E_STOPPING", "the updater is stopping");
+  if (now.quarantined) {
+    return refuseForNow("E_QUARANTINED", "the device is quarantined: run `fleet-updater repair` as root");
+  }
+  if (now.agentUpgradeActive) return refuseForNow("E_BUSY", "an agent upgrade is under way");
+  if (now.systemUpgradeActive) return refuseForNow("E_BUSY", "a system upgrade is under way");
+  if (!now.reserveComplete) {
+    return refuseForNow("E_NO_RESERVE", `the ${store}'s reserve is incomplete: free up space for the state directory`);
+  }
+  return undefined;
+}

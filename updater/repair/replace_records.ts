@@ -1,0 +1,152 @@
+/**
+ * Repairs made while no updater is running: each archives a record that cannot be trusted and writes a new one.
+ *
+ * @module
+ */
+import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
+import { canonicalDigest } from "../../contracts/digest.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type Architecture, bounded } from "../../contracts/formats.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
+import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
+import { JOURNAL_CORRUPT } from "../../contracts/updater_protocol.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { makeDirectoryDurably } from "../../lib/durable/fsync.ts";
+import { acquireLock } from "../../lib/durable/process_lock.ts";
+import { replaceFileWith } from "../../lib/durable/replace_file.ts";
+import { EXIT_CODES } from "../../lib/program.ts";
+import { installedDigest } from "../agent_upgrade/binaries.ts";
+import { JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
+import { EMPTY_LEDGER, LedgerStore } from "../system_upgrade/ledger.ts";
+
+const ARCHIVE_MODE = 0o600;
+
+interface ReplacementChoice {
+  readonly deviceId: string;
+  readonly arch: Architecture;
+  readonly version: string;
+  readonly nowMs: number;
+  /** A fresh UUID, so that the new journal matches no real attempt. */
+  readonly attemptId: string;
+}
+
+/** Why the journal is corrupt, or undefined if it is intact. */
+export async function journalCorruption(fs: FileSystem, paths: ManagedPaths): Promise<string | undefined> {
+  try {
+    await JournalStore.open(fs, paths);
+    return undefined;
+  } catch (error) {
+    if (!isFleetError(error, "E_JOURNAL_CORRUPT")) throw error;
+    return errorText(error);
+  }
+}
+
+/**
+ * Replaces a corrupt journal with one in `rollback-failed` that names the chosen binary, so that an ordinary repair can
+ * follow. The caller holds the updater's lock.
+ *
+ * @returns the path of the archive
+ * @throws {FleetError} `E_REPAIR_NO_BINARY`, without changing anything
+ */
+export async function replaceCorruptJournal(
+  fs: FileSystem,
+  paths: ManagedPaths,
+  choice: ReplacementChoice,
+): Promise<string> {
+  const path = binaryPath(paths, choice.version);
+  const installed = await installedDigest(fs, path, new AbortController().signal);
+  if (installed === null || installed.sha256 === "") {
+    throw new FleetError(`Cannot select version ${choice.version}: ${path} does not exist`, {
+      code: "E_REPAIR_NO_BINARY",
+    });
+  }
+  const archive = await archiveFile(fs, paths.journal, choice.nowMs) ?? paths.journal;
+  await JournalStore.overwrite(fs, paths, replacement(choice, path, installed, archive));
+  return archive;
+}
+
+function replacement(
+  { deviceId, arch, version, nowMs, attemptId }: ReplacementChoice,
+  path: string,
+  { sha256, sizeBytes }: { readonly sha256: string; readonly sizeBytes: number },
+  archive: string,
+): UpdaterRecord {
+  const at = new Date(nowMs).toISOString();
+  const attempt: AgentUpgradeAttempt = {
+    schema: AGENT_UPGRADE_SCHEMA,
+    attemptId,
+    deviceId,
+    targetVersion: version,
+    arch,
+    // The reserved top-level domain of RFC 2606: this attempt is never fetched.
+    artifact: { url: "https://repair.invalid/", maxBytes: Math.max(1, sizeBytes), sha256 },
+  };
+  return {
+    history: [],
+    transaction: {
+      attempt,
+      digest: canonicalDigest(attempt),
+      phase: "rollback-failed",
+      step: "none",
+      previousPath: path,
+      targetPath: path,
+      startedAt: at,
+      updatedAt: at,
+      transitions: [{ phase: "rollback-failed", at, code: JOURNAL_CORRUPT }],
+      finding: {
+        reason: JOURNAL_CORRUPT,
+        failureClass: "internal",
+        error: bounded(`the journal was corrupt and is kept as ${archive}`),
+      },
+    },
+  };
+}
+
+interface RenewLedgerCommand {
+  readonly paths: ManagedPaths;
+  readonly fs: FileSystem;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly progress: (text: string) => void;
+}
+
+/**
+ * `fleet-updater repair --renew-ledger`: replaces a ledger that is corrupt or whose clock is in the future. The new
+ * ledger refuses every attempt created until now, since any of them may already have run.
+ *
+ * @throws {FleetError} `E_REPAIR_BUSY` while an updater is running, or `E_CLOCK_INSANE` if the clock was never set,
+ * without changing anything
+ */
+export async function renewLedgerCommand({ paths, fs, clock, progress }: RenewLedgerCommand): Promise<number> {
+  const nowMs = clock.nowMs();
+  if (nowMs < CLOCK_EARLIEST_MS) throw refused("the clock was never set; set it first", "E_CLOCK_INSANE");
+  await makeDirectoryDurably(fs, paths.stateDirectory, 0o700);
+  const lock = await acquireLock(paths.updaterLock);
+  if (lock === null) {
+    throw refused("the updater is running; stop it first: systemctl stop fleet-updater", "E_REPAIR_BUSY");
+  }
+  try {
+    const archive = await archiveFile(fs, paths.ledger, nowMs);
+    await LedgerStore.overwrite(fs, paths, { ...EMPTY_LEDGER, clockMs: nowMs, lostUntilMs: nowMs });
+    progress(archive === null ? "There was no ledger" : `The old ledger is kept as ${archive}`);
+    progress("Start the updater now: systemctl start fleet-updater; earlier runs will be refused as LedgerLost");
+    return EXIT_CODES.ok;
+  } finally {
+    lock.release();
+  }
+}
+
+function refused(message: string, code: string): FleetError {
+  return new FleetError(`Cannot renew the ledger: ${message}`, { code, failureClass: "environment" });
+}
+
+/** Copies rather than renames, because a missing file would mean that no upgrade ever ran. Null if there is no file. */
+async function archiveFile(fs: FileSystem, path: string, nowMs: number): Promise<string | null> {
+  const chunks = await fs.readChunks(path);
+  if (chunks === null) return null;
+  const archive = `${path}.corrupt-${new Date(nowMs).toISOString().replaceAll(/[:.]/g, "-")}`;
+  await replaceFileWith(fs, archive, { mode: ARCHIVE_MODE }, async (file) => {
+    for await (const chunk of chunks) await file.write(chunk);
+  });
+  return archive;
+}

@@ -1,0 +1,115 @@
+/**
+ * Decides whether a system upgrade may start. Pure. Expiry is judged only by a plausible clock, because a device
+ * without a clock battery boots in the past.
+ *
+ * @module
+ */
+import {
+  CLOCK_EARLIEST_MS,
+  CLOCK_SKEW_MAX_MS,
+  LEDGER_ENTRIES_MAX,
+  TASK_DEADLINE_MAX_S,
+} from "../../contracts/limits.ts";
+import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import {
+  type Availability,
+  type Refused,
+  refuseForGood,
+  refuseForNow,
+  refuseIfUnavailable,
+  uuidReused,
+  wrongDevice,
+} from "../machine/refusal.ts";
+import { isUpgrading, type Ledger, statusOfEntry, statusOfRun, unexpired } from "./ledger.ts";
+
+export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgradeActive"> {
+  readonly deviceId: string;
+  readonly nowMs: number;
+}
+
+type Admission =
+  | { readonly kind: "admit" }
+  /** The attempt is running or has run, and never starts again. */
+  | { readonly kind: "answer"; readonly status: SystemUpgradeStatus }
+  | Refused;
+
+export function admitUpgrade(
+  ledger: Ledger,
+  attempt: SystemUpgradeAttempt,
+  digest: string,
+  facts: UpgradeAdmissionFacts,
+): Admission {
+  const { attemptId, deviceId } = attempt;
+  const status = knownStatus(ledger, facts.deviceId, attemptId);
+  if (status !== undefined) return status.attemptDigest === digest ? { kind: "answer", status } : uuidReused(attemptId);
+  if (deviceId !== facts.deviceId) return wrongDevice(deviceId, facts.deviceId);
+  return checkTimes(ledger, attempt, facts.nowMs) ??
+    refuseIfUnavailable({ ...facts, systemUpgradeActive: isUpgrading(ledger) }, "ledger") ??
+    checkCapacity(ledger, facts.nowMs) ??
+    { kind: "admit" };
+}
+
+function knownStatus(ledger: Ledger, deviceId: string, attemptId: string): SystemUpgradeStatus | undefined {
+  if (ledger.run?.attempt.attemptId === attemptId) return statusOfRun(ledger.run);
+  const entry = ledger.entries.find((one) => one.attemptId === attemptId);
+  return entry === undefined ? undefined : statusOfEntry(entry, deviceId);
+}
+
+function checkTimes(
+  ledger: Ledger,
+  { createdAt, expiresAt }: SystemUpgradeAttempt,
+  nowMs: number,
+): Refused | undefined {
+  const createdAtMs = Date.parse(createdAt);
+  const expiresAtMs = Date.parse(expiresAt);
+  // An entry is kept until its attempt expires, so the expiry must be bounded.
+  if (expiresAtMs - createdAtMs > TASK_DEADLINE_MAX_S * 1_000) {
+    const message = `expiresAt is more than ${TASK_DEADLINE_MAX_S} s after createdAt`;
+    return refuseForGood("E_REQUEST_INVALID", message, "expiresAt");
+  }
+  const clock = { nowMs, ledgerClockMs: ledger.clockMs, createdAtMs };
+  const problem = clockProblem(clock);
+  if (problem !== undefined) return refuseForNow("E_CLOCK_INSANE", problem);
+  if (hasExpired(expiresAtMs, clock)) {
+    return refuseForGood("E_EXPIRED", `the attempt expired at ${expiresAt}`, "expiresAt");
+  }
+  // createdAt comes from the broker's clock and lostUntilMs from the device's, so allow for skew.
+  if (ledger.lostUntilMs > 0 && createdAtMs <= ledger.lostUntilMs + CLOCK_SKEW_MAX_MS) {
+    const at = new Date(ledger.lostUntilMs).toISOString();
+    return refuseForGood("E_LEDGER_LOST", `the ledger was lost at ${at}, so this attempt may already have run`);
+  }
+  return undefined;
+}
+
+function checkCapacity({ entries, clockMs }: Ledger, nowMs: number): Refused | undefined {
+  const kept = unexpired(entries, Math.max(clockMs, nowMs)).length;
+  if (kept < LEDGER_ENTRIES_MAX) return undefined;
+  return refuseForNow("E_LEDGER_FULL", `${kept} attempts have not expired yet; the limit is ${LEDGER_ENTRIES_MAX}`);
+}
+
+/** Times in ms since the epoch. */
+export interface ClockFacts {
+  readonly nowMs: number;
+  /** The latest time at which an attempt was accepted. */
+  readonly ledgerClockMs: number;
+  /** When the attempt was created, by the broker's clock. */
+  readonly createdAtMs: number;
+}
+
+/** Why the device's clock is implausible, if it is. */
+export function clockProblem({ nowMs, ledgerClockMs, createdAtMs }: ClockFacts): string | undefined {
+  const iso = (ms: number) => new Date(ms).toISOString();
+  if (nowMs < CLOCK_EARLIEST_MS) return `the clock says ${iso(nowMs)}, so it has never been set`;
+  if (nowMs < ledgerClockMs - CLOCK_SKEW_MAX_MS) {
+    return `the clock says ${iso(nowMs)}, but an attempt was accepted at ${iso(ledgerClockMs)}`;
+  }
+  if (nowMs < createdAtMs - CLOCK_SKEW_MAX_MS) {
+    return `the clock says ${iso(nowMs)}, but the attempt was created at ${iso(createdAtMs)}`;
+  }
+  return undefined;
+}
+
+/** Also uses the ledger's clock, so that setting the device's clock back cannot revive an expired attempt. */
+export function hasExpired(expiresAtMs: number, { nowMs, ledgerClockMs }: ClockFacts): boolean {
+  return expiresAtMs <= Math.max(nowMs, ledgerClockMs);
+}

@@ -1,0 +1,93 @@
+/**
+ * Parsers for the output of apt and dpkg. Both run in the C locale, so their wording is fixed.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/defined.ts";
+
+export interface PlannedPackage {
+  /** Name without architecture. */
+  readonly name: string;
+  /** Installed version; absent for a package that is new. */
+  readonly from?: string;
+  /** New version; absent for a removal. */
+  readonly to?: string;
+}
+
+/** What an upgrade would do, in apt's order. */
+export interface UpgradePlan {
+  readonly upgraded: readonly PlannedPackage[];
+  readonly installed: readonly PlannedPackage[];
+  readonly removed: readonly PlannedPackage[];
+  /** Packages that are kept back: held, phased or not installable. */
+  readonly kept: readonly string[];
+  /** apt's "not upgraded" count, which includes packages that it does not list. */
+  readonly keptCount: number;
+}
+
+const INSTALL = /^Inst (\S+)(?: \[([^\]]*)\])? \((\S+)/;
+const REMOVE = /^(?:Remv|Purg) (\S+)(?: \[([^\]]*)\])?/;
+const SUMMARY =
+  /^\d+ upgraded, \d+ newly installed, (?:\d+ reinstalled, )?(?:\d+ downgraded, )?\d+ to remove and (\d+) not upgraded\.$/;
+/** Headings of the kept-back lists. The names follow on indented lines. */
+const KEPT =
+  /^(?:The following packages have been kept back|The following upgrades have been deferred due to phasing):$/;
+
+/** Strips the architecture that dpkg appends to a foreign package, as in `libc6:armhf`. */
+export function packageName(written: string): string {
+  return written.replace(/:[a-z0-9-]+$/, "");
+}
+
+/** Parses `apt-get --simulate`. Returns null without the summary line, which means the output is incomplete. */
+export function parseSimulation(output: string): UpgradePlan | null {
+  const upgraded: PlannedPackage[] = [];
+  const installed: PlannedPackage[] = [];
+  const removed: PlannedPackage[] = [];
+  const kept: string[] = [];
+  let keptCount: number | undefined;
+  let listsKept = false;
+  for (const line of output.split("\n")) {
+    listsKept = KEPT.test(line) || listsKept && line.startsWith("  ");
+    if (listsKept && line.startsWith("  ")) kept.push(...line.trim().split(/\s+/).map(packageName));
+    const [, incoming, from, to] = INSTALL.exec(line) ?? [];
+    if (incoming !== undefined) {
+      const one = defined({ name: packageName(incoming), from: from || undefined, to });
+      (from === undefined ? installed : upgraded).push(one);
+      continue;
+    }
+    const [, outgoing, gone] = REMOVE.exec(line) ?? [];
+    if (outgoing !== undefined) removed.push(defined({ name: packageName(outgoing), from: gone || undefined }));
+    const count = SUMMARY.exec(line)?.[1];
+    if (count !== undefined) keptCount = Number(count);
+  }
+  return keptCount === undefined ? null : { upgraded, installed, removed, kept, keptCount };
+}
+
+/** Packages with unmet dependencies, from the ` NAME : Depends: …` lines of `apt-get check`. */
+export function parseUnmet(output: string): string[] {
+  const names = output.split("\n").map((line) => /^ (\S+) : /.exec(line)?.[1]).filter((name) => name !== undefined);
+  return [...new Set(names.map(packageName))];
+}
+
+export interface PlannedArchive {
+  /** Its name in apt's cache. */
+  readonly fileName: string;
+  readonly sizeBytes: number;
+}
+
+/** Parses the `'URI' NAME SIZE HASH` lines of `apt-get --print-uris`. */
+export function parseArchives(output: string): PlannedArchive[] {
+  return output.split("\n").flatMap((line) => {
+    const [, fileName, size] = /^'[^']+' (\S+) ([0-9]{1,15})(?: |$)/.exec(line) ?? [];
+    return fileName === undefined ? [] : [{ fileName, sizeBytes: Number(size) }];
+  });
+}
+
+/** dpkg's desired action, status and reinstall flag, then the name. */
+const PACKAGE = /^[a-z][A-Za-z][ R](\S+)$/;
+
+/** Unfinished packages, from the output of `auditCommand`. Any other line is attributed to `dpkg` itself. */
+export function parseAudit(output: string): string[] {
+  const lines = output.split("\n").filter((line) => line.trim() !== "");
+  return [...new Set(lines.map((line) => packageName(PACKAGE.exec(line)?.[1] ?? "dpkg")))];
+}

@@ -1,0 +1,165 @@
+/**
+ * The durable machine for system upgrades: it writes the ledger and runs the effects of the transition table.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
+import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
+import { kernelsIn } from "./kernel_packages.ts";
+import { type FailureReason, type Ledger, type LedgerStore, statusOfRun, upgradeFailure } from "./ledger.ts";
+import type { PackageManager, StepResult, UpgradeHost } from "./ports.ts";
+import { protectedRemovals } from "./protected_packages.ts";
+import { spaceProblem } from "./space_rule.ts";
+import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
+
+export interface StepContext {
+  readonly packages: PackageManager;
+  readonly host: UpgradeHost;
+}
+
+export interface SystemMachineOptions extends MachineOptions<Ledger> {
+  readonly store: Pick<LedgerStore, "store" | "reserveComplete" | "refillReserve">;
+  readonly context: StepContext;
+  readonly boot: BootFacts;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly log: Logger;
+}
+
+export class SystemUpgradeMachine extends DurableMachine<Ledger, SystemEvent, SystemEffect> {
+  protected override readonly transition = upgradeTransition;
+  readonly #options: SystemMachineOptions;
+
+  constructor(options: SystemMachineOptions) {
+    super(options, options.clock);
+    this.#options = options;
+  }
+
+  /**
+   * Records the end of a run from an earlier boot. This must finish before the updater is READY, so that no client sees
+   * that run as still in progress.
+   *
+   * @returns a function that starts the remaining work
+   */
+  recover(): Promise<() => void> {
+    const { boot, clock } = this.#options;
+    return this.resume(recoverRun(this.record, boot, clock.nowMs()));
+  }
+
+  protected override persist(next: Ledger): Promise<void> {
+    return this.#options.store.store(next);
+  }
+
+  protected override onChange({ run: previous }: Ledger): void {
+    const { run } = this.record;
+    if (run === null || (run.phase === previous?.phase && run.step === previous.step)) return;
+    const { phase, attemptId, reason, error } = statusOfRun(run);
+    const step = run.step === "none" ? undefined : run.step;
+    this.#options.log.info("system upgrade phase", defined({ phase, attemptId, step, reason, error }));
+  }
+
+  protected override execute(effect: SystemEffect, signal: AbortSignal): Promise<SystemEvent> {
+    this.#options.log.debug("system upgrade step", { effect: effect.kind });
+    return executeStep(this.#options.context, effect, signal);
+  }
+}
+
+/** Runs one effect. The signal only ends the wait: a package change keeps running in its own unit. */
+export async function executeStep(
+  context: StepContext,
+  effect: SystemEffect,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
+  const { packages, host } = context;
+  switch (effect.kind) {
+    case "CheckHost":
+      return await checkHost(context, effect.attemptId, signal);
+    case "ConfigurePending":
+      return eventOf(await packages.configure(effect.attemptId, signal), { kind: "PendingConfigured" });
+    case "RefreshIndex":
+      return eventOf(await packages.refresh(signal), { kind: "IndexRefreshed" });
+    case "SimulateUpgrade":
+      return await simulate(context, signal);
+    case "DownloadPackages":
+      return eventOf(await packages.download(signal), { kind: "PackagesDownloaded" });
+    case "UpgradePackages":
+      return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
+    case "AuditPackages":
+      return await audit(context, signal);
+    case "Reboot":
+      // A successful reboot does not return.
+      return eventOf(await host.reboot(signal), failed("RebootRefused", "the reboot did not start"));
+    case "RemoveOldKernels":
+      await packages.removeOldKernels(effect.attemptId, signal);
+      return { kind: "OldKernelsRemoved" };
+  }
+}
+
+async function checkHost(
+  { packages, host }: StepContext,
+  attemptId: string,
+  signal: AbortSignal,
+): Promise<SystemEvent> {
+  const result = await packages.inspect(signal);
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  const { readOnly, unfinished } = result.value;
+  if (readOnly.length > 0) return failed("ReadOnlyFileSystem", `not writable: ${shortList(readOnly)}`);
+  // Old kernels may be what fills the boot partition, and the running one is known to boot.
+  await packages.removeOldKernels(attemptId, signal);
+  const problem = spaceProblem(await host.spaces());
+  return problem === undefined ? { kind: "HostChecked", pending: unfinished.length > 0 } : failed("DiskFull", problem);
+}
+
+async function simulate({ packages, host }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+  const result = await packages.simulate(signal);
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  const { plan, archiveBytes, downloadBytes } = result.value;
+  const removals = protectedRemovals(plan);
+  if (removals.length > 0) {
+    return failed("ProtectedRemoval", `the upgrade would remove ${shortList(removals)}: nothing was changed`);
+  }
+  const problem = spaceProblem(await host.spaces(), { archiveBytes, downloadBytes, kernels: kernelsIn(plan) });
+  if (problem !== undefined) return failed("DiskFull", problem);
+  return {
+    kind: "UpgradeSimulated",
+    upgraded: group(plan.upgraded.map(({ name }) => name)),
+    installed: group(plan.installed.map(({ name }) => name)),
+    removed: group(plan.removed.map(({ name }) => name)),
+    kept: group(plan.kept, Math.max(plan.keptCount, plan.kept.length)),
+    downloadBytes,
+    rebootDue: await host.isRebootDue(),
+  };
+}
+
+async function audit({ packages }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+  const result = await packages.inspect(signal, { waits: true });
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  await packages.tidy(signal);
+  const { unfinished } = result.value;
+  if (unfinished.length > 0) {
+    return failed("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
+  }
+  return { kind: "PackagesAudited" };
+}
+
+function eventOf(result: StepResult, success: SystemEvent): SystemEvent {
+  return result.ok ? success : { kind: "StepFailed", failure: result.failure };
+}
+
+function failed(reason: FailureReason, error: string): SystemEvent {
+  return { kind: "StepFailed", failure: upgradeFailure(reason, error) };
+}
+
+/** Drops names that the ledger's decoder would reject, whatever apt printed. */
+function group(names: readonly string[], count = names.length): PackageGroup {
+  return { count, names: names.filter((name) => accepts(packageName, name)).slice(0, PACKAGES_NAMED_MAX) };
+}
+
+function shortList(names: readonly string[]): string {
+  const more = names.length - PACKAGES_NAMED_MAX;
+  return `${names.slice(0, PACKAGES_NAMED_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+}

@@ -1,0 +1,74 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import type { UpgradePlan } from "./apt/parse_output.ts";
+import { executeStep } from "./machine.ts";
+import type { PackageState } from "./ports.ts";
+import type { SystemEffect, SystemEvent } from "./transitions.ts";
+
+const MIB = 1_024 * 1_024;
+const ATTEMPT = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
+const PLAN: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };
+
+/** A device with a boot partition of its own, on which an old kernel takes 40 MiB and the present one 8 and 32. */
+function device({ bootFree = 0, state = {}, plan = {} }: {
+  readonly bootFree?: number;
+  readonly state?: Partial<PackageState>;
+  readonly plan?: Partial<UpgradePlan>;
+}) {
+  const removals: string[] = [];
+  const never = () => Promise.reject(new Error("not called"));
+  const packages = {
+    inspect: () => Promise.resolve({ ok: true, value: { readOnly: [], unfinished: [], ...state } } as const),
+    simulate: () =>
+      Promise.resolve({ ok: true, value: { plan: { ...PLAN, ...plan }, archiveBytes: 0, downloadBytes: 0 } } as const),
+    removeOldKernels: (attemptId: string) => {
+      removals.push(attemptId);
+      return Promise.resolve();
+    },
+    ...{ refresh: never, download: never, configure: never, upgrade: never, tidy: never },
+  };
+  const boot = { kernelBytes: 8 * MIB, initrdBytes: 32 * MIB };
+  const host = {
+    spaces: () =>
+      Promise.resolve(
+        [
+          { path: "/", device: 1, freeBytes: 1_024 * MIB },
+          { path: "/boot", device: 2, freeBytes: (bootFree + 40 * removals.length) * MIB, boot },
+        ] as const,
+      ),
+    isRebootDue: () => Promise.resolve(false),
+    reboot: never,
+  };
+  const run = (effect: SystemEffect) => executeStep({ packages, host }, effect, new AbortController().signal);
+  return { removals, run };
+}
+
+function reasonOf(body: SystemEvent): string {
+  return body.kind === "StepFailed" ? body.failure.reason : body.kind;
+}
+
+Deno.test("CheckHost lets old kernels go before it asks for room, and touches nothing where a disk takes no file", async () => {
+  const check = { kind: "CheckHost", attemptId: ATTEMPT } as const;
+  const full = device({});
+  assertEquals([reasonOf(await full.run(check)), full.removals], ["HostChecked", [ATTEMPT]]);
+  const pending = await device({ state: { unfinished: ["lab-app"] } }).run(check);
+  assertEquals(pending, { kind: "HostChecked", pending: true });
+  const readOnly = device({ state: { readOnly: ["/boot (not mounted)"] } });
+  assertEquals([reasonOf(await readOnly.run(check)), readOnly.removals], ["ReadOnlyFileSystem", []]);
+});
+
+Deno.test("a kernel that comes needs room where the present one is; other packages need that of one ramdisk", async () => {
+  const installed = [{ name: "linux-image-6.1.0-30-amd64", to: "6.1.124-1" }];
+  const simulate = (bootFree: number, plan: Partial<UpgradePlan>) =>
+    device({ bootFree, plan }).run({ kind: "SimulateUpgrade" });
+  assertEquals(reasonOf(await simulate(64, {})), "UpgradeSimulated");
+  const refused = await simulate(64, { installed });
+  assertEquals(reasonOf(refused), "DiskFull");
+  assertStringIncludes(refused.kind === "StepFailed" ? refused.failure.error : "", "/boot: ");
+  assertEquals(reasonOf(await simulate(80, { installed })), "UpgradeSimulated");
+});
+
+Deno.test("RemoveOldKernels ends, whatever became of them", async () => {
+  const { removals, run } = device({});
+  assertEquals(await run({ kind: "RemoveOldKernels", attemptId: ATTEMPT }), { kind: "OldKernelsRemoved" });
+  assertEquals(removals, [ATTEMPT]);
+});

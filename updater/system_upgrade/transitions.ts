@@ -1,0 +1,268 @@
+/**
+ * The events, effects and transition table of a system upgrade. Pure and total: a state ignores an event that it has no
+ * row for. Each state has one effect, which runs on entry and again after the updater restarts.
+ *
+ * The table is rendered to `tests/golden/system_upgrade_transitions.txt`, so that a change of behaviour shows in
+ * review.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { LEDGER_ENTRIES_MAX, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import {
+  isTerminalSystemPhase,
+  type PackageGroup,
+  type SystemUpgradeAttempt,
+  type SystemUpgradePhase,
+  type SystemUpgradeSummary,
+} from "../../contracts/system_upgrade.ts";
+import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
+import {
+  isUpgrading,
+  type Ledger,
+  type LedgerEntry,
+  type LedgerRun,
+  unexpired,
+  type UpgradeFailure,
+  upgradeFailure,
+} from "./ledger.ts";
+
+export type SystemEvent =
+  | {
+    readonly kind: "AttemptAccepted";
+    readonly attempt: SystemUpgradeAttempt;
+    readonly digest: string;
+    readonly bootId: string;
+    readonly kernel: string;
+  }
+  /** The host is fit for an upgrade. `pending`: packages are unpacked but not configured. */
+  | { readonly kind: "HostChecked"; readonly pending: boolean }
+  | { readonly kind: "PendingConfigured" }
+  | { readonly kind: "IndexRefreshed" }
+  /** What the upgrade would do. It removes no protected package. */
+  | {
+    readonly kind: "UpgradeSimulated";
+    readonly upgraded: PackageGroup;
+    readonly installed: PackageGroup;
+    readonly removed: PackageGroup;
+    readonly kept: PackageGroup;
+    readonly downloadBytes: number;
+    /** Whether the system asks for a reboot, whatever this upgrade does. */
+    readonly rebootDue: boolean;
+  }
+  | { readonly kind: "PackagesDownloaded" }
+  | { readonly kind: "PackagesUpgraded" }
+  /** No package is left half installed. */
+  | { readonly kind: "PackagesAudited" }
+  | { readonly kind: "OldKernelsRemoved" }
+  | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure };
+
+export type SystemEffect =
+  /** Check for writable file systems and unfinished packages, remove old kernels, then check free space. */
+  | { readonly kind: "CheckHost"; readonly attemptId: string }
+  /** `dpkg --configure -a`, for what an earlier run left. */
+  | { readonly kind: "ConfigurePending"; readonly attemptId: string }
+  | { readonly kind: "RefreshIndex" }
+  | { readonly kind: "SimulateUpgrade" }
+  | { readonly kind: "DownloadPackages" }
+  | { readonly kind: "UpgradePackages"; readonly attemptId: string; readonly mayRemove: boolean }
+  | { readonly kind: "AuditPackages" }
+  | { readonly kind: "Reboot" }
+  /** The new kernel has booted, so those that apt marks as unused can be removed. */
+  | { readonly kind: "RemoveOldKernels"; readonly attemptId: string };
+
+export type SystemOutcome = Outcome<Ledger, SystemEffect>;
+
+export interface BootFacts {
+  readonly bootId: string;
+  /** Release of the running kernel. */
+  readonly kernel: string;
+}
+
+/** The next state of a run, and the fields that change with it. */
+export interface RunMove extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "summary">> {
+  readonly phase: SystemUpgradePhase;
+  readonly failure?: UpgradeFailure;
+}
+
+type LedgerWithRun = Ledger & { readonly run: LedgerRun };
+type State = Rows<LedgerWithRun, SystemEvent, RunMove>;
+
+const CHECKING: State = {
+  // Packages count as touched as soon as their scripts may run.
+  HostChecked: (_, { pending }) =>
+    pending ? { phase: "checking", step: "configuring", touched: true } : { phase: "refreshing" },
+  StepFailed: fail,
+};
+
+const CONFIGURING: State = {
+  PendingConfigured: () => ({ phase: "refreshing" }),
+  // A package that cannot be configured may need the rest of its upgrade, or its next version.
+  StepFailed: () => ({ phase: "refreshing" }),
+};
+
+const REFRESHING: State = {
+  IndexRefreshed: () => ({ phase: "simulating" }),
+  StepFailed: fail,
+};
+
+const SIMULATING: State = {
+  UpgradeSimulated: ({ run, rebootOwedBootId }, { upgraded, installed, removed, kept, downloadBytes, rebootDue }) => {
+    const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
+    const plan = { summary, mayRemove: removed.count > 0 };
+    // apt's counts leave out packages that an earlier run left unconfigured.
+    if (changesPackages(summary) || run.touched) return { ...plan, phase: "downloading" };
+    if (rebootDue || rebootOwedBootId === run.bootId) return { ...plan, phase: "rebooting" };
+    return { ...plan, phase: "succeeded", reason: "NothingToDo" };
+  },
+  StepFailed: fail,
+};
+
+const DOWNLOADING: State = {
+  PackagesDownloaded: () => ({ phase: "upgrading", touched: true }),
+  StepFailed: fail,
+};
+
+const UPGRADING: State = {
+  PackagesUpgraded: () => ({ phase: "upgrading", step: "auditing" }),
+  StepFailed: fail,
+};
+
+const AUDITING: State = {
+  // The next boot counts as a success only if it finds this record.
+  PackagesAudited: () => ({ phase: "rebooting" }),
+  StepFailed: fail,
+};
+
+const REBOOTING: State = { StepFailed: fail };
+
+const AT_REST: State = {};
+
+function stateOf(
+  { attempt: { attemptId }, phase, step, mayRemove }: LedgerRun,
+): { rows: State; effect?: SystemEffect } {
+  switch (step === "none" ? phase : step) {
+    case "accepted":
+    case "checking":
+      return { rows: CHECKING, effect: { kind: "CheckHost", attemptId } };
+    case "configuring":
+      return { rows: CONFIGURING, effect: { kind: "ConfigurePending", attemptId } };
+    case "refreshing":
+      return { rows: REFRESHING, effect: { kind: "RefreshIndex" } };
+    case "simulating":
+      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade" } };
+    case "downloading":
+      return { rows: DOWNLOADING, effect: { kind: "DownloadPackages" } };
+    case "upgrading":
+      return { rows: UPGRADING, effect: { kind: "UpgradePackages", attemptId, mayRemove } };
+    case "auditing":
+      return { rows: AUDITING, effect: { kind: "AuditPackages" } };
+    case "rebooting":
+      return { rows: REBOOTING, effect: { kind: "Reboot" } };
+    case "succeeded":
+    case "failed":
+      return { rows: AT_REST };
+  }
+}
+
+export function upgradeTransition(ledger: Ledger, event: Timed<SystemEvent>): SystemOutcome {
+  const { run, entries } = ledger;
+  if (event.kind === "AttemptAccepted") {
+    // Admission has already checked this; the table does not rely on it.
+    const { attemptId } = event.attempt;
+    const hasRun = run?.attempt.attemptId === attemptId || entries.some((entry) => entry.attemptId === attemptId);
+    return hasRun || isUpgrading(ledger) ? { record: ledger } : enter(beginRun(ledger, event));
+  }
+  if (run === null) return { record: ledger };
+  const move = applyRow<LedgerWithRun, SystemEvent, RunMove>(stateOf(run).rows, { ...ledger, run }, event);
+  return move === undefined ? { record: ledger } : enter(moveRun(ledger, run, event.atMs, move));
+}
+
+/**
+ * How a starting updater continues from the ledger. In the same boot, a run resumes. In a later boot, it has succeeded
+ * if it reached `rebooting`, and was interrupted otherwise.
+ */
+export function recoverRun(ledger: Ledger, { bootId, kernel }: BootFacts, atMs: number): SystemOutcome {
+  const { run } = ledger;
+  if (run === null || !isUpgrading(ledger) || run.bootId === bootId) return enter(clearOwedReboot(ledger, bootId));
+  const summary = { ...run.summary, bootIdAfter: bootId, kernelAfter: kernel };
+  const end = (move: RunMove) => clearOwedReboot(moveRun(ledger, run, atMs, { ...move, summary }), bootId);
+  if (run.phase !== "rebooting") {
+    const error = `the device went down while it was ${run.phase}, before the upgrade was recorded as done`;
+    return { record: end({ phase: "failed", failure: upgradeFailure("Interrupted", error) }) };
+  }
+  return {
+    record: end({ phase: "succeeded", reason: changesPackages(summary) ? "Upgraded" : "Rebooted" }),
+    effect: { kind: "RemoveOldKernels", attemptId: run.attempt.attemptId },
+  };
+}
+
+function enter(record: Ledger): SystemOutcome {
+  return record.run === null ? { record } : { record, effect: stateOf(record.run).effect };
+}
+
+function fail(_: Ledger, { failure }: { readonly failure: UpgradeFailure }): RunMove {
+  return { phase: "failed", failure };
+}
+
+function changesPackages({ upgraded, installed, removed }: SystemUpgradeSummary): boolean {
+  return [upgraded, installed, removed].some((group) => group !== undefined && group.count > 0);
+}
+
+/** Any reboot settles the one that was owed, whoever requested it. */
+function clearOwedReboot(ledger: Ledger, bootId: string): Ledger {
+  const { rebootOwedBootId, ...cleared } = ledger;
+  return rebootOwedBootId === undefined || rebootOwedBootId === bootId ? ledger : cleared;
+}
+
+/** Starts a run. Once this ledger is durable, the attempt never starts again. */
+export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kind: "AttemptAccepted" }>>): Ledger {
+  const at = new Date(event.atMs).toISOString();
+  const clockMs = Math.max(ledger.clockMs, event.atMs);
+  const run: LedgerRun = {
+    attempt: event.attempt,
+    digest: event.digest,
+    phase: "checking",
+    step: "none",
+    bootId: event.bootId,
+    startedAt: at,
+    updatedAt: at,
+    // Checking starts immediately, so one write records both phases.
+    transitions: [{ phase: "accepted", at }, { phase: "checking", at }],
+    touched: false,
+    mayRemove: false,
+    summary: { kernelBefore: event.kernel, bootIdBefore: event.bootId },
+  };
+  return { ...ledger, clockMs, run, entries: unexpired(ledger.entries, clockMs) };
+}
+
+/** Moves a run to its next state, and adds an entry if it has ended. */
+export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure, ...move }: RunMove): Ledger {
+  const { phase } = move;
+  const entered = defined({ phase, at: new Date(atMs).toISOString(), code: failure?.reason ?? move.reason });
+  const run: LedgerRun = defined({
+    ...now,
+    ...move,
+    step: move.step ?? "none",
+    updatedAt: entered.at,
+    transitions: phase === now.phase ? now.transitions : [...now.transitions, entered].slice(-TRANSITIONS_MAX),
+    finding: failure && { ...failure, error: bounded(failure.error) },
+    detail: undefined,
+  });
+  return defined({
+    ...ledger,
+    run,
+    entries: isTerminalSystemPhase(phase) ? withEntry(ledger.entries, run) : ledger.entries,
+    // Even if the run fails, the running system no longer matches its packages.
+    rebootOwedBootId: run.touched && phase !== "succeeded" ? run.bootId : ledger.rebootOwedBootId,
+  });
+}
+
+function withEntry(entries: readonly LedgerEntry[], run: LedgerRun): LedgerEntry[] {
+  const { attempt: { attemptId, expiresAt }, digest: attemptDigest, phase, startedAt, updatedAt: at } = run;
+  const reason = run.finding?.reason ?? run.reason ?? "Internal";
+  const others = entries.filter((entry) => entry.attemptId !== attemptId);
+  // Admission has left room for one more entry.
+  return [...others, { attemptId, attemptDigest, phase, reason, startedAt, at, expiresAt }].slice(-LEDGER_ENTRIES_MAX);
+}
