@@ -1,5 +1,5 @@
 /**
- * One ledger for every state that a system upgrade has, and one event of every kind, for tests and tables.
+ * One ledger forevery state that a system upgrade has, and one event of every kind, for tests and tables.
  *
  * @module
  */
@@ -101,7 +101,7 @@ function at(move: RunMove, more: Partial<LedgerRun> = {}): Ledger {
 
 const SUMMARY = { ...BEGUN.run?.summary, upgraded: SIMULATED.upgraded };
 
-/** One ledger for every state. */
+/** One ledger forevery state. */
 export const SAMPLE_LEDGERS: Readonly<Record<string, Ledger>> = {
   "no upgrade yet": EMPTY_LEDGER,
   "checking": BEGUN,

@@ -1,5 +1,5 @@
 /**
- * One record for every state that the updater's machine has, and one event of every kind, for tests and tables.
+ * One record forevery state that the updater's machine has, and one event of every kind, for tests and tables.
  *
  * @module
  */
@@ -37,15 +37,15 @@ export function sampleAttempt(overrides: Partial<AgentUpgradeAttempt> = {}): Age
   };
 }
 
-/** A finding that is the binary's fault. */
-export const VERSION_FINDING: Failure = {
+/** A failure that is the binary's fault. */
+export const VERSION_FAILURE: Failure = {
   reason: "NeverReady",
   failureClass: "version",
   error: "the agent was not ready in time",
 };
 
-/** A finding that is the surroundings' fault. */
-export const ENVIRONMENT_FINDING: Failure = {
+/** A failure that is the environment's fault. */
+export const ENVIRONMENT_FAILURE: Failure = {
   reason: "EnvironmentUnavailable",
   failureClass: "environment",
   error: "the agent exited with 75 before it was ready",
@@ -71,17 +71,17 @@ function transaction(overrides: Partial<Transaction>): UpdaterRecord {
   };
 }
 
-/** One record for every state, by the name that tables show. */
+/** One record forevery state, by the name that tables show. */
 export const SAMPLE_RECORDS: Readonly<Record<string, UpdaterRecord>> = {
   "no transaction": EMPTY_RECORD,
   "preparing": transaction({ phase: "preparing" }),
   "activating (stopping)": transaction({ phase: "activating", step: "stopping" }),
   "activating (starting)": transaction({ phase: "activating", step: "starting" }),
   "committed": transaction({ phase: "committed" }),
-  "rolling-back": transaction({ phase: "rolling-back", finding: VERSION_FINDING }),
-  "failed": transaction({ phase: "failed", finding: VERSION_FINDING }),
-  "failed (restart)": transaction({ phase: "failed", step: "restart", finding: ENVIRONMENT_FINDING }),
-  "rollback-failed": transaction({ phase: "rollback-failed", finding: VERSION_FINDING, detail: "it is not there" }),
+  "rolling-back": transaction({ phase: "rolling-back", finding: VERSION_FAILURE }),
+  "failed": transaction({ phase: "failed", finding: VERSION_FAILURE }),
+  "failed (restart)": transaction({ phase: "failed", step: "restart", finding: ENVIRONMENT_FAILURE }),
+  "rollback-failed": transaction({ phase: "rollback-failed", finding: VERSION_FAILURE, detail: "it is not there" }),
 };
 
 const nextAttempt = sampleAttempt({ attemptId: "1b9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f", targetVersion: "3.0.0" });
@@ -102,9 +102,9 @@ const SAMPLES_BY_KIND: {
     "AttemptAccepted (already selected)": { ...accepted, alreadySelected: true },
   },
   CandidatePrepared: { "CandidatePrepared": { kind: "CandidatePrepared" } },
-  PreparationFailed: { "PreparationFailed": { kind: "PreparationFailed", failure: ENVIRONMENT_FINDING } },
+  PreparationFailed: { "PreparationFailed": { kind: "PreparationFailed", failure: ENVIRONMENT_FAILURE } },
   ProbePassed: { "ProbePassed": { kind: "ProbePassed" } },
-  ProbeFailed: { "ProbeFailed": { kind: "ProbeFailed", failure: VERSION_FINDING } },
+  ProbeFailed: { "ProbeFailed": { kind: "ProbeFailed", failure: VERSION_FAILURE } },
   ServiceStopped: { "ServiceStopped": { kind: "ServiceStopped" } },
   StopFailed: { "StopFailed": { kind: "StopFailed", error: "a process is left" } },
   BinarySelected: { "BinarySelected": { kind: "BinarySelected" } },
@@ -113,8 +113,8 @@ const SAMPLES_BY_KIND: {
   RestoreFailed: { "RestoreFailed": { kind: "RestoreFailed", error: "it is not there" } },
   ServiceStarted: { "ServiceStarted": { kind: "ServiceStarted" } },
   StartFailed: {
-    "StartFailed (version)": { kind: "StartFailed", failure: VERSION_FINDING },
-    "StartFailed (environment)": { kind: "StartFailed", failure: ENVIRONMENT_FINDING },
+    "StartFailed (version)": { kind: "StartFailed", failure: VERSION_FAILURE },
+    "StartFailed (environment)": { kind: "StartFailed", failure: ENVIRONMENT_FAILURE },
   },
   JobInconclusive: { "JobInconclusive": { kind: "JobInconclusive", error: "the job was canceled" } },
   ServiceLeft: { "ServiceLeft": { kind: "ServiceLeft" } },

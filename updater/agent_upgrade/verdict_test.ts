@@ -21,7 +21,7 @@ function classOf(outcome: StartOutcome): string {
   return event.kind === "StartFailed" ? `${event.failure.failureClass} ${event.failure.reason}` : event.kind;
 }
 
-Deno.test("judgeStart() blames the binary for every end that is its own doing", () => {
+Deno.test("judgeStart() blames the binary forevery end that is its own doing", () => {
   assertEquals(classOf(failed({ result: "protocol", exitCode: 0 })), "version ExitedBeforeReady");
   assertEquals(classOf(failed({ exitCode: 1 })), "version ExitedBeforeReady");
   assertEquals(classOf(failed({ exitCode: EXIT_ENVIRONMENT - 1 })), "version ExitedBeforeReady");
@@ -35,13 +35,13 @@ Deno.test("judgeStart() blames the binary for every end that is its own doing", 
   assertEquals(classOf(failed({ result: "timeout", statusText: step })), "version NeverReady");
 });
 
-Deno.test("judgeStart() blames the surroundings when the machine is short of something", () => {
+Deno.test("judgeStart() blames the environment when the machine is short of something", () => {
   assertEquals(classOf(failed({ result: "oom-kill", signal: "SIGKILL" })), "environment EnvironmentUnavailable");
   assertEquals(classOf(failed({ result: "signal", signal: "SIGKILL" })), "environment EnvironmentUnavailable");
   assertEquals(classOf(failed({ result: "resources" })), "environment EnvironmentUnavailable");
 });
 
-Deno.test("judgeStart() blames the surroundings for exit 75 and for a timeout while waiting for them", () => {
+Deno.test("judgeStart() blames the environment for exit 75 and for a timeout while waiting for it", () => {
   assertEquals(classOf(failed({ exitCode: EXIT_ENVIRONMENT })), "environment EnvironmentUnavailable");
   for (const step of ["network", "nats", "dns", "tls", "clock", "podman"] as const) {
     const statusText = formatReadinessStatus(step, "waits");

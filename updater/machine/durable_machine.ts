@@ -161,6 +161,7 @@ export abstract class DurableMachine<State, Event, Effect> {
 
   /** Queues a chain of effects behind the one in progress. */
   #run(effect: Effect | undefined): void {
+    if (effect === undefined) return;
     const signal = AbortSignal.any([this.#stopping.signal, this.#preempted.signal]);
     this.#running = this.#running.then(async () => {
       while (effect !== undefined && !signal.aborted) effect = await this.#step(effect, signal);

@@ -45,7 +45,7 @@ function ledgerOf(name: string): Ledger {
 const iso = (ms: number) => new Date(ms).toISOString();
 const OTHER = { attemptId: runUid(1) };
 
-Deno.test("admitUpgrade() answers a repeated attempt with how it stands, whatever else is the matter", () => {
+Deno.test("admitUpgrade() answers a repeated attempt with its status, before any other check", () => {
   const worst = { nowMs: 0, agentUpgradeActive: true, quarantined: true, reserveComplete: false, stopping: true };
   assertEquals(decide(ledgerOf("upgrading"), {}, worst), "upgrading");
   assertEquals(decide(ledgerOf("failed"), {}, worst), "failed");
@@ -116,17 +116,20 @@ const NOW = Date.UTC(2026, 5, 1);
 const SANE = { nowMs: NOW, ledgerClockMs: 0, createdAtMs: NOW };
 
 Deno.test("clockProblem() at its limits: never set, set back, behind the attempt", () => {
-  const told = (facts: Partial<typeof SANE>) => clockProblem({ ...SANE, ...facts }) !== undefined;
+  const isImplausible = (facts: Partial<typeof SANE>) => clockProblem({ ...SANE, ...facts }) !== undefined;
   const early = (nowMs: number) => ({ nowMs, createdAtMs: nowMs });
-  assertEquals([CLOCK_EARLIEST_MS - 1, CLOCK_EARLIEST_MS, CLOCK_EARLIEST_MS + 1].map((at) => told(early(at))), [
-    true,
-    false,
-    false,
-  ]);
+  assertEquals(
+    [CLOCK_EARLIEST_MS - 1, CLOCK_EARLIEST_MS, CLOCK_EARLIEST_MS + 1].map((at) => isImplausible(early(at))),
+    [
+      true,
+      false,
+      false,
+    ],
+  );
   const around = [-1, 0, 1].map((ms) => NOW + CLOCK_SKEW_MAX_MS + ms);
-  assertEquals(around.map((ledgerClockMs) => told({ ledgerClockMs })), [false, false, true]);
-  assertEquals(around.map((createdAtMs) => told({ createdAtMs })), [false, false, true]);
-  assertEquals(told({ createdAtMs: 0 }), false);
+  assertEquals(around.map((ledgerClockMs) => isImplausible({ ledgerClockMs })), [false, false, true]);
+  assertEquals(around.map((createdAtMs) => isImplausible({ createdAtMs })), [false, false, true]);
+  assertEquals(isImplausible({ createdAtMs: 0 }), false);
 });
 
 Deno.test("hasExpired() goes by the later of clock and ledger", () => {

@@ -42,7 +42,7 @@ function machine({ inhibited = false, refused = false, delayMs = 0 }) {
 
 const NEVER = new AbortController().signal;
 
-Deno.test("reboot() is ordered again while it is refused, and then told as refused", async () => {
+Deno.test("reboot() retries while it is refused, then fails", async () => {
   const { clock, host, orders } = machine({ refused: true });
   const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
   assertEquals(result.ok ? "ok" : result.failure.reason, "RebootRefused");
@@ -50,7 +50,7 @@ Deno.test("reboot() is ordered again while it is refused, and then told as refus
   assertEquals(orders() > 10, true);
 });
 
-Deno.test("reboot() is not ordered while somebody inhibits it, who is named", async () => {
+Deno.test("reboot() respects an inhibitor and names it", async () => {
   const { clock, host, orders } = machine({ inhibited: true });
   const result = await clock.advanceUntil(host.reboot(NEVER), 2 * REBOOT_RETRY_WINDOW_MS);
   assertEquals(result.ok ? "ok" : result.failure.error, "the device was not rebooted: inhibited by lab (busy)");

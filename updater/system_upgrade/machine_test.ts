@@ -8,7 +8,7 @@ const MIB = 1_024 * 1_024;
 const ATTEMPT = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
 const PLAN: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };
 
-/** A device with a boot partition of its own, on which an old kernel takes 40 MiB and the present one 8 and 32. */
+/** A device with a separate boot partition, on which an old kernel takes 40 MiB and the present one 8 and 32. */
 function device({ bootFree = 0, state = {}, plan = {} }: {
   readonly bootFree?: number;
   readonly state?: Partial<PackageState>;

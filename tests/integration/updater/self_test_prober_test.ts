@@ -174,7 +174,7 @@ Deno.test("what cannot be executed is the candidate's fault", () =>
     assertStringIncludes(verdict(await probe(unknown)), " version");
   }));
 
-Deno.test("a candidate that is still open for writing is waited for, and not for ever", () =>
+Deno.test("a candidate that is still open for writing is waited for, and not forever", () =>
   withWorld(async ({ script, probe }) => {
     const path = await script(SAY_REPORT);
     const writer = await Deno.open(path, { write: true });
@@ -191,7 +191,7 @@ Deno.test("a candidate that is still open for writing is waited for, and not for
     assertStringIncludes(verdict(await probe(path)), " version");
   }));
 
-Deno.test("canceling ends a probe, and is no verdict on the candidate", () =>
+Deno.test("canceling ends a probe, and is not a verdict on the candidate", () =>
   withWorld(async ({ directory, script, probe }) => {
     const path = await script(`touch ${directory}/started`, "sleep 600");
     const canceling = new AbortController();

@@ -1,4 +1,4 @@
-/** The seed's time limits at their exact values, by a clock that moves only when it is told to. */
+/** The time limits at their exact values, by a clock that moves only when it is told to. */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import {
@@ -36,7 +36,7 @@ function watched<T>(promise: Promise<T>): { readonly promise: Promise<T>; settle
   return watch;
 }
 
-/** Asserts that something is open one ms before a limit; the clock then stands at the limit. */
+/** Asserts that something is open one ms before a limit; the clock is then at the limit. */
 async function passLimit(clock: FakeClock, limitMs: number, work: { readonly settled: boolean }): Promise<void> {
   await clock.advance(limitMs - 1);
   assertEquals(work.settled, false, `ended before ${limitMs} ms`);
@@ -143,7 +143,7 @@ Deno.test("a silent body is waited for as long as the limit", () =>
   assertSilenceEndsAt(FETCH_STALL_TIMEOUT_MS, {
     kind: "stall-in-body",
     bytes: new Uint8Array(100),
-    // A byte that comes late would begin the silence anew.
+    // A byte that comes late would restart the idle timeout.
     afterBytes: 0,
   }));
 
@@ -151,7 +151,7 @@ Deno.test("the complete request has the time of the limit, whatever it does", as
   const clock = new FakeClock();
   const bounds = { requestTimeoutMs: 2 * HTTPS_REQUEST_TIMEOUT_MS };
   const place = { shownUrl: "https://host/agent" };
-  using run = await openFetchRun(place, { clock, bounds }, undefined, new AbortController().signal);
+  using run = await openFetchRun(place, { clock, bounds }, new AbortController().signal);
   await clock.advance(HTTPS_REQUEST_TIMEOUT_MS - 1);
   assertEquals(run.signal.aborted, false);
   await clock.advance(1);

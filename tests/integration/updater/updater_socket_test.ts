@@ -141,7 +141,7 @@ Deno.test("a refusal names the field", () =>
     assertMatch(response.error.message, /^attempt\.artifact\.sha256: /);
   }));
 
-Deno.test("a client that does not finish its request is told so, however it drips", () =>
+Deno.test("a client that does not finish its request times out, even if it trickles data", () =>
   withSocket({ bounds: { readTimeoutMs: 100 } }, async ({ path }) => {
     using silent = await RawClient.connect(path);
     using dripping = await RawClient.connect(path);
@@ -351,7 +351,7 @@ Deno.test("a path that is taken by a file, is too long or has no directory is an
     assertEquals(taken.code, "E_SOCKET");
     assertEquals(await Deno.readTextFile(`${directory}/file`), "mine");
     assertThrows(() => serve(`${directory}/missing/updater.sock`), FleetError, "Cannot listen on");
-    assertThrows(() => serve(pathOf(UNIX_SOCKET_PATH_MAX_BYTES + 1)), FleetError, "at most 107");
+    assertThrows(() => serve(pathOf(UNIX_SOCKET_PATH_MAX_BYTES + 1)), FleetError, "the limit is 107");
     const longest = [UNIX_SOCKET_PATH_MAX_BYTES, UNIX_SOCKET_PATH_MAX_BYTES - 1].map((size) => serve(pathOf(size)));
     stop.abort();
     await Promise.all(longest.map(({ finished }) => finished));

@@ -64,7 +64,7 @@ async function codeOf(preparing: Promise<unknown>): Promise<string> {
 
 const offsetsOf = ({ fetcher }: World) => fetcher.requests.map(({ offsetBytes }) => offsetBytes);
 
-Deno.test("a transfer that broke for good is taken up by the next attempt for the same bytes", async () => {
+Deno.test("a transfer that broke for good is resumed by the next attempt for the same bytes", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 7_000), BROKEN);
   assertEquals(await codeOf(world.prepare()), "E_FETCH_TRUNCATED");
@@ -123,7 +123,7 @@ function beforeFetch(world: World, run: (count: number) => void): void {
 
 const CHANGED = new FleetError("changed", { code: "E_FETCH_RANGE", failureClass: "environment" });
 
-Deno.test("an artifact that changes while it is fetched is begun from its start, a bounded number of times", async () => {
+Deno.test("an artifact that changes while it is fetched is restarted, a bounded number of times", async () => {
   const world = await newWorld();
   beforeFetch(world, (count) => count === 1 ? world.serve(BYTES.subarray(0, 7_000), CHANGED) : world.serve());
   assertEquals(await world.prepare(), { how: "fetched", sizeBytes: BYTES.length });
@@ -261,7 +261,7 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("a partial file is given up for the room of an attempt", async () => {
+Deno.test("a partial file is deleted to make room for an attempt", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 7_000), BROKEN);
   await codeOf(world.prepare());

@@ -58,7 +58,7 @@ Deno.test("idle: without an updater the journal decides, and is only read", () =
     assertEquals((await idle(new MemoryFileSystem(), socket))[0], EXIT_CODES.ok);
   }));
 
-Deno.test("idle: a rollback that is tried again and again lets root go on, and no other phase does", () =>
+Deno.test("idle: a rollback that keeps being retried lets root proceed, and no other phase does", () =>
   withSocketPath(async (socket) => {
     const codes: Record<string, number> = {};
     for (
@@ -92,7 +92,7 @@ Deno.test("idle: without an updater a system upgrade is under way in its own boo
     }
   }));
 
-Deno.test("idle: a journal that cannot be trusted is no answer", () =>
+Deno.test("idle: a corrupt journal is an error", () =>
   withSocketPath(async (socket) => {
     const fs = new MemoryFileSystem();
     const { store } = await JournalStore.open(fs, SAMPLE_PATHS);

@@ -43,7 +43,7 @@ interface Device {
   select(version: string): Promise<RepairResponse>;
 }
 
-/** An updater in the middle of something, with a clock that stands still: what it waits for does not come by itself. */
+/** An updater in the middle of something, with a frozen clock: what it waits for does not come by itself. */
 async function device(record: UpdaterRecord | undefined, waits: boolean): Promise<Device> {
   assert(record !== undefined);
   const disk = new MemoryFileSystem();
@@ -105,7 +105,7 @@ for (const state of ["rolling-back", "failed (restart)", "activating (stopping)"
   }
 }
 
-Deno.test("a choice that does not get ready either is tried on, and root may choose again", async () => {
+Deno.test("a choice that does not get ready either is retried, and root may choose again", async () => {
   const one = await device(SAMPLE_RECORDS["rolling-back"], false);
   (await one.machine.recover())();
   await install(one, "0.8.0", "never-ready");

@@ -42,11 +42,11 @@ interface Updater {
   readonly store: JournalStore;
   /** Fetches so far. */
   readonly fetches: () => number;
-  /** Lets the fetch that waits go on. */
+  /** Lets the held fetch continue. */
   readonly release: () => void;
 }
 
-/** An updater on a simulated disk; with `held`, a fetch waits until the test lets it go on. */
+/** An updater on a simulated disk; with `held`, a fetch waits until the test lets it continue. */
 async function openUpdater(held = false): Promise<Updater> {
   assert(GOOD !== undefined);
   const disk = new MemoryFileSystem();
@@ -128,7 +128,7 @@ Deno.test("upgrade() answers every client of one attempt, refuses another as bus
   assertEquals(updater.fetches(), 1);
 });
 
-Deno.test("upgrade() goes on when its client goes away", async () => {
+Deno.test("upgrade() continues when its client goes away", async () => {
   const updater = await openUpdater(true);
   const attempt = attemptWith();
   const leaving = new AbortController();

@@ -5,7 +5,7 @@ import { assertLegalEnd } from "./legal_end.ts";
 import { SCENARIOS } from "./scenarios.ts";
 import { live, newDevice, type Scenario, type SimulatedDevice } from "./simulated_device.ts";
 
-/** Lives in a row that are killed at the same point, for "for ever": no life is told how many there will be. */
+/** Lives in a row that are killed at the same point, for "forever": no life is told how many there will be. */
 const LIVES_KILLED = 5;
 
 async function pointsOf(scenario: Scenario): Promise<KillPoint[]> {

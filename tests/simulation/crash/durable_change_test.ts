@@ -9,7 +9,7 @@ import { brokenStates, CHANGES, diskBefore, type DurableChange } from "./durable
 
 const isSync = ({ name }: FileOperation) => name === "sync" || name === "syncDirectory";
 
-/** Runs a change and looks at every state of every moment at which the power may be cut. */
+/** Runs a change and checks every state of every moment at which the power may be cut. */
 async function crashEverywhere(
   change: DurableChange,
   wrap: (fs: MemoryFileSystem) => FaultyFileSystem | MemoryFileSystem,

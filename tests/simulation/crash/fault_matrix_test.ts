@@ -34,7 +34,7 @@ function fault(errno: "EIO" | "ENOSPC", index: number, forEver: boolean): Fault 
 
 /**
  * One life with a fault, then lives without until the device rests. A restore of the link that fails is one of the two
- * ways into `rollback-failed` (DESIGN 5, Verdicts); root's repair must then lead out of it.
+ * ways into `rollback-failed`; root's repair must then lead out of it.
  */
 async function liveWithFault(what: string, scenario: Scenario, gate: Gate): Promise<void> {
   const device = await newDevice(scenario);
@@ -55,7 +55,7 @@ async function liveWithFault(what: string, scenario: Scenario, gate: Gate): Prom
 
 for (const scenario of SCENARIOS) {
   for (const errno of ["EIO", "ENOSPC"] as const) {
-    Deno.test(`${errno} at every file operation, once and for ever: ${scenario.name}`, async () => {
+    Deno.test(`${errno} at every file operation, once and forever: ${scenario.name}`, async () => {
       let index = 0;
       for (;; index++) {
         const once = fault(errno, index, false);
@@ -68,7 +68,7 @@ for (const scenario of SCENARIOS) {
     });
   }
 
-  Deno.test(`the disk is full from every point on, and the life goes on from the reserve: ${scenario.name}`, async () => {
+  Deno.test(`the disk is full from every point on, and the life continues from the reserve: ${scenario.name}`, async () => {
     const counting = countingGate();
     await live({ ...await newDevice(scenario), scenario, send: true, gate: counting.gate });
     for (const point of counting.points) {

@@ -22,7 +22,7 @@ import { SimulatedService } from "./simulated_service.ts";
 /** Starts that fail in the outage, each with other last words: far more than the journal has reserve slots. */
 const FAILED_STARTS = 5 * JOURNAL_RESERVE_SLOTS;
 
-Deno.test("a full disk and an outage that is told in ever other words do not use up the journal's reserve", async () => {
+Deno.test("a full disk and an outage whose error text keeps changing do not use up the journal's reserve", async () => {
   const scenario: Scenario = {
     name: "outage",
     candidate: "ready",

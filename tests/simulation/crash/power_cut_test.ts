@@ -16,7 +16,7 @@ import {
 import { SCENARIOS } from "./scenarios.ts";
 import type { Scenario } from "./simulated_device.ts";
 
-/** Least number of states that are recovered from when there are more of them (issue 3). */
+/** Least number of states that are recovered from when there are more of them. */
 const SAMPLE_STATES = Number(Deno.env.get("POWER_CUT_STATES") ?? 100_000);
 /** Most states of one cut that are gone through one by one; none of these scenarios has as many. */
 const STATES_PER_CUT_MAX = 4_096;

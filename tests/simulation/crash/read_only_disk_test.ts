@@ -6,7 +6,7 @@ import { SCENARIOS } from "./scenarios.ts";
 import { live, newDevice, PATHS, type Scenario } from "./simulated_device.ts";
 import { readAgent } from "./simulated_service.ts";
 
-/** A disk of which a part goes read-only at a change, and stays so until it is mounted anew. */
+/** A disk of which a part goes read-only at a change, and stays so until it is remounted. */
 class FailingDisk {
   readonly fs: LinkedFileSystem;
   isReadOnly = false;
@@ -79,7 +79,7 @@ async function liveOn(scenario: Scenario, below: string, atChange: number, syncs
     }
   }
   const wasHit = disk.isReadOnly;
-  // Mounted anew.
+  // Remounted.
   const what = `${scenario.name}, after ${below} at ${atChange}`;
   assertEquals((await live({ ...device, scenario, send: false })).kind, "idle", what);
   if (await phaseOn(device.disk) === "rollback-failed" && scenario.ends !== "rollback-failed") {

@@ -49,7 +49,7 @@ export interface Scenario {
 export type LifeEnd =
   | { readonly kind: "idle"; readonly response?: UpdaterResponse }
   | { readonly kind: "killed" }
-  /** It tries again and again, and would for as long as its surroundings stay as they are. */
+  /** It tries again and again, and would for as long as its environment is unchanged. */
   | { readonly kind: "waiting" }
   /** The process ended itself: the state of its disk was unknown. */
   | { readonly kind: "fatal"; readonly error: unknown };

@@ -99,7 +99,7 @@ export class SimulatedService implements ServiceManager {
     return { kind: "stopped" };
   }
 
-  /** A start that nobody waits for, as at boot: with Restart=always it goes on until the outage is over. */
+  /** A start that nobody waits for, as at boot: with Restart=always it continues until the outage is over. */
   async boot(): Promise<void> {
     let outcome = await this.#start();
     while (outcome.kind === "failed" && outcome.exitCode === EXIT_ENVIRONMENT) outcome = await this.#start();

@@ -48,7 +48,7 @@ function entry(index: number): LedgerEntry {
   };
 }
 
-/** Every member at its longest, in characters that take the most bytes where any may stand. */
+/** Every member at its longest, in characters that take the most bytes where any are allowed. */
 function fullest(): Ledger {
   const names = Array.from(
     { length: PACKAGES_NAMED_MAX },
@@ -107,7 +107,7 @@ Deno.test("the fullest ledger fits into its file, and its status into the bucket
   assert(new TextEncoder().encode(JSON.stringify(statusOfRun(ledger.run))).byteLength <= SYSTEM_STATUS_MAX_BYTES);
 });
 
-Deno.test("the ledger's reserve is enough for every write from the first change of a package on", () => {
+Deno.test("the ledger's reserve is enough forevery write from the first change of a package on", () => {
   const checking = SAMPLE_LEDGERS["checking"];
   assert(checking !== undefined);
   let ledger: Ledger = checking;

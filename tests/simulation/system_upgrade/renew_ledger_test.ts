@@ -110,7 +110,7 @@ Deno.test("the ledger is renewed while no updater runs, and by a clock that was 
     assertEquals(await osFileSystem.stat(paths.ledger), null);
   }));
 
-Deno.test("without apt or without a boot id the capability is not told, and a request is refused for good", () =>
+Deno.test("without apt or without a boot id the capability is not reported, and a request is refused for good", () =>
   onDisk(async (paths) => {
     for (const parts of [{ context: null }, { boot: null }]) {
       const upgrades = await opened(paths, parts);

@@ -209,9 +209,9 @@ export async function newDisk(scenario: MachineScenario): Promise<MemoryFileSyst
 export const MACHINE_SCENARIOS: readonly MachineScenario[] = [
   { name: "upgrade with a reboot", ends: "succeeded Upgraded" },
   { name: "packages pending from an earlier run", pending: true, ends: "succeeded Upgraded" },
-  { name: "packages that only their upgrade mends", pending: true, stuck: true, ends: "succeeded Upgraded" },
+  { name: "packages that only their upgrade fixes", pending: true, stuck: true, ends: "succeeded Upgraded" },
   {
-    name: "pending packages that nothing mends",
+    name: "pending packages that nothing fixes",
     nothingToDo: true,
     pending: true,
     stuck: true,

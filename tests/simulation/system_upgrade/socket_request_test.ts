@@ -18,7 +18,7 @@ import { SCENARIOS } from "../crash/scenarios.ts";
 import { fastClock, fetcherOf, PATHS, proberOf, runningAgent, setUpDisk } from "../crash/simulated_device.ts";
 import { SimulatedService } from "../crash/simulated_service.ts";
 
-/** An updater behind its real socket, whose upgrade of the system waits until a test lets it go on. */
+/** An updater behind its real socket, whose upgrade of the system waits until a test lets it continue. */
 async function withUpdater(
   test: (
     ask: (request: Record<string, unknown>) => Promise<UpdaterResponse>,
@@ -145,7 +145,7 @@ Deno.test("over the socket: an attempt is answered once it is durable, shown in 
     assertEquals(ended.ok && ended.systemUpgrade?.phase, "failed");
   }));
 
-Deno.test("over the socket: what is no attempt is refused by its field", () =>
+Deno.test("over the socket: an invalid attempt is refused, naming the field", () =>
   withUpdater(async (ask) => {
     const attempt = sampleSystemAttempt();
     for (

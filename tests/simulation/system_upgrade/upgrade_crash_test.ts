@@ -94,7 +94,7 @@ for (const scenario of MACHINE_SCENARIOS) {
         }
         machine = await liveToTheEnd(disk, machine, scenario);
         const ends = await assertLegal(what, disk, machine, scenario);
-        // A killed updater alone changes nothing: the upgrade goes on, or was never accepted.
+        // A killed updater alone changes nothing: the upgrade continues, or was never accepted.
         assert(ends === scenario.ends || ends === "none", `${what}: ${ends}`);
       }
     }
@@ -179,7 +179,7 @@ function fault(errno: "EIO" | "ENOSPC", index: number, forEver: boolean): { read
 }
 
 for (const errno of ["EIO", "ENOSPC"] as const) {
-  Deno.test(`${errno} at every file operation of a system upgrade, once and for ever`, async () => {
+  Deno.test(`${errno} at every file operation of a system upgrade, once and forever`, async () => {
     for (const scenario of MACHINE_SCENARIOS) {
       for (let index = 0;; index++) {
         const kinds = [fault(errno, index, false), fault(errno, index, true)] as const;

@@ -82,7 +82,7 @@ Deno.test("a refresh fails with any source, and an upgrade removes only where th
   assert(upgradeCommand(600, false).includes("DPkg::Lock::Timeout=600"));
 });
 
-Deno.test("whatever plans, fetches or upgrades mends what an interrupted run left; a check only tells", () => {
+Deno.test("whatever plans, fetches or upgrades fixes what an interrupted run left; a check only reports", () => {
   for (const words of [simulateCommand(), listArchivesCommand(), downloadCommand(600), upgradeCommand(600, false)]) {
     assertEquals(words.filter((word) => word.includes("Fix-Broken")), ["APT::Get::Fix-Broken=true"]);
   }
@@ -211,7 +211,7 @@ SHA256:
 -----END PGP SIGNATURE-----
 `;
 
-Deno.test("a refresh drops what a cut of power has left short of the index, and nothing else", async () => {
+Deno.test("a refresh deletes index files truncated by a power cut, and nothing else", async () => {
   const whole = {
     "a_dists_stable_InRelease": RELEASE,
     "a_dists_stable_main_binary-amd64_Packages": "four",
@@ -253,7 +253,7 @@ Deno.test("an audit names packages that are not finished, no blemish of others, 
       }).join("\n");
     await Deno.mkdir(`${database}/updates`);
     await Deno.mkdir(`${database}/info`);
-    // None of them has a list of its files, of which `dpkg --audit` would tell.
+    // None of them has a list of its files, which `dpkg --audit` would report.
     await Deno.writeTextFile(`${database}/status`, status(["lab-fine", "lab-held", "lab-gone"]));
     assertEquals(await audit(), [0, ""]);
     await Deno.writeTextFile(`${database}/status`, status(["lab-fine", "lab-half", "lab-again"]));
@@ -320,7 +320,7 @@ Deno.test({
   },
 });
 
-Deno.test("the write test leaves want of room to the check of it", async () => {
+Deno.test("the write test leaves a full disk to the space check", async () => {
   const folder = await Deno.makeTempDir();
   try {
     const said = async (why: string) => {
@@ -335,7 +335,7 @@ Deno.test("the write test leaves want of room to the check of it", async () => {
   }
 });
 
-Deno.test("the write test names a root that is in memory, as a Raspberry Pi can be told to have it", async () => {
+Deno.test("the write test names a root that is in memory, an option on a Raspberry Pi", async () => {
   const proc = await Deno.makeTempDir();
   try {
     await Deno.mkdir(`${proc}/self`);
@@ -349,7 +349,7 @@ Deno.test("the write test names a root that is in memory, as a Raspberry Pi can 
     const lost = "/ (changes are gone after a reboot)\n";
     assertEquals(await said("/dev/mmcblk0p2 / ext4 rw,noatime"), "");
     assertEquals([await said(overlay(proc)), await said(overlay("/dev/shm"))], ["", lost]);
-    // The folder above stands in the initial system alone.
+    // The upper directory exists only in the initramfs.
     assertEquals([await said(overlay("/upper/data")), await said(overlay("/upper/data"), "boot=overlay quiet")], [
       "",
       lost,
@@ -359,7 +359,7 @@ Deno.test("the write test names a root that is in memory, as a Raspberry Pi can 
   }
 });
 
-Deno.test("the write test names folders that take no file, and a boot partition that is not mounted", async () => {
+Deno.test("the write test names folders that are read-only, and a boot partition that is not mounted", async () => {
   const root = await Deno.makeTempDir();
   try {
     const folder = async (name: string) => {

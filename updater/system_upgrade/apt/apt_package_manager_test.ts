@@ -50,7 +50,7 @@ const NEVER = new AbortController().signal;
 const LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)\n";
 const DOWN = "E: Failed to fetch http://127.0.0.1/dists/stable/InRelease  503\n";
 
-Deno.test("inspect() tells what takes no file and what is not finished, and fails where dpkg cannot say", async () => {
+Deno.test("inspect() reports read-only directories and unfinished packages, and fails if dpkg does", async () => {
   const dirty = scripted((name) => name === "dpkg-query --show" ? [0, "iU lab-app\n"] : [0, "/boot\n"]);
   assertEquals(await dirty.packages.inspect(NEVER), {
     ok: true,
@@ -98,7 +98,7 @@ Deno.test("download() waits for the lock of the archives as long, from when it f
   assertEquals((await busy.clock.advanceUntil(busy.packages.download(NEVER), APT_LOCK_TIMEOUT_MS)).ok, true);
 });
 
-Deno.test("download() fetches the index anew before it asks again for what the mirror does not have", async () => {
+Deno.test("download() refreshes the index before retrying an archive that the mirror lacks", async () => {
   const gone = "E: Failed to fetch http://127.0.0.1/pool/lab_1.deb  404  Not Found\n";
   const { calls, clock, packages } = scripted((name, times) =>
     name === "apt-get full-upgrade" && times === 1 ? [100, gone] : [0, ""]
@@ -167,10 +167,10 @@ Deno.test("simulate() refuses to lose a package whose other half no source has, 
   assertEquals(await reasonWith([100, " lab-app : Depends: lab-base (= 2) but 1 is installed\n"]), "ok");
   const refused = await reasonWith([100, " lab-old : Depends: lab-base (= 2) but 1 is installed\n"]);
   assert(/^SimulationFailed: apt would remove lab-old: .* no source provides/.test(refused), refused);
-  assertEquals(await reasonWith([100, "E: it cannot look\n"]), "SimulationFailed: E: it cannot inspect");
+  assertEquals(await reasonWith([100, "E: it cannot look\n"]), "SimulationFailed: E: it cannot look");
 });
 
-Deno.test("what a configuration that failed had noted is taken over, so that apt can go on", async () => {
+Deno.test("dpkg's journal is merged after a failed configure, so that apt can continue", async () => {
   const attemptId = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
   for (const [exitCode, expected] of [[124, ["dpkg --set-selections"]], [0, []]] as const) {
     const { calls, clock, disk, packages } = scripted(() => [0, ""]);
@@ -209,7 +209,7 @@ Deno.test("removeOldKernels() asks apt where there is an old one, removes what b
   const remove = async (answers: Readonly<Record<string, Answer>>, result: string) => {
     const { calls, clock, disk, packages, starts } = scripted((name) => answers[name] ?? [0, ""]);
     await disk.makeDirectory("/state/system-upgrade", 0o700);
-    // Its unit has ended by the time at which it is looked at.
+    // Its unit has ended by the time it is checked.
     if (result !== "") await replaceFile(disk, path, new TextEncoder().encode(`${result}\n`), { mode: 0o600 });
     await clock.advanceUntil(packages.removeOldKernels(attemptId, NEVER), 60_000);
     assertEquals(await disk.stat(path), null);

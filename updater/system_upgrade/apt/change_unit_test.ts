@@ -97,14 +97,14 @@ Deno.test("runChange() takes a result that was left while no updater ran", async
   assertEquals(machine.starts.length, 0);
 });
 
-Deno.test("runChange() tells a unit that was killed", async () => {
+Deno.test("runChange() reports a unit that was killed", async () => {
   const killed = await ready();
   await killed.leave("begun");
   assertEquals((await killed.until(killed.run())).lines.at(-1), "its unit ended without a result");
   assertEquals(killed.starts.length, 0);
 });
 
-Deno.test("runChange() orders a start again that came to nothing, as often as its limit says", async () => {
+Deno.test("runChange() retries a lost start up to the limit", async () => {
   for (const lostStarts of [UNIT_STARTS_MAX - 1, UNIT_STARTS_MAX]) {
     const machine = await ready();
     machine.lostStarts = lostStarts;
@@ -118,7 +118,7 @@ Deno.test("runChange() orders a start again that came to nothing, as often as it
   }
 });
 
-Deno.test("runChange() tells apart what ended a command: its time limit, the want of memory, a signal, itself", async () => {
+Deno.test("runChange() distinguishes what ended a command: its time limit, the OOM killer, a signal, itself", async () => {
   const left: Readonly<Record<string, Partial<ChangeEnd>>> = {
     "124": { timedOut: true },
     "137 late": { timedOut: true },
@@ -135,7 +135,7 @@ Deno.test("runChange() tells apart what ended a command: its time limit, the wan
   }
 });
 
-/** In the place of `cat`: the kernel has killed one more for want of memory each time that it is asked. */
+/** In the place of `cat`: the kernel reports one more OOM kill each time that it is asked. */
 const MEMORY_SHORT = `#!/bin/sh
 echo >>"$0.asked"; echo "oom_kill $(wc -l <"$0.asked")"
 `;
@@ -169,12 +169,12 @@ Deno.test("the script of a change leaves its exit code, and says whose KILL it w
   assertEquals(await leftByScript("trap '' TERM; sleep 60 & wait; wait", 1), "137 late");
   assertEquals(await leftByScript("kill -KILL $$", 60), "137");
   assertEquals(await leftByScript("kill -KILL $$", 60, true), "137 memory");
-  // dpkg or a script of a package was killed, and apt told it.
+  // dpkg or a script of a package was killed, and apt reported it.
   assertEquals(await leftByScript("exit 100", 60, true), "100 memory");
   assertEquals(await leftByScript("exit 0", 60, true), "0");
 });
 
-Deno.test("runChange() tells that systemd refuses the unit, and waits for a systemd that does not answer", async () => {
+Deno.test("runChange() reports that systemd refuses the unit, and waits for a systemd that does not answer", async () => {
   const refused = await ready();
   refused.refuses = true;
   const { begun, lines } = await refused.until(refused.run());

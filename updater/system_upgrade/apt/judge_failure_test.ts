@@ -84,7 +84,7 @@ Deno.test("judgeFailure() takes a lock that cannot be made for what it is: no on
   assertEquals(judgeFailure("download", said("30: Read-only file system")).reason, "ReadOnlyFileSystem");
 });
 
-Deno.test("judgeFailure() tells the last error of what it does not know, and something of silence", () => {
+Deno.test("judgeFailure() falls back to the last error, or says that there was no output", () => {
   const lines = ["W: a warning", "E: the cause", "W: an echo", "words"];
   assertEquals(judgeFailure("upgrade", lines), {
     reason: "UpgradeFailed",
@@ -133,7 +133,7 @@ Deno.test("failureOf() tells a change of packages that was ended from a download
   assertEquals(failureOf("download", end, 20).reason, "DownloadFailed");
 });
 
-Deno.test("failureOf() tells apart who has ended a command: its time limit, the kernel for want of memory, the system, a hand", () => {
+Deno.test("failureOf() distinguishes what ended a command: its time limit, the OOM killer, a shutdown, a signal", () => {
   const killed = { command: "apt-get full-upgrade", signal: "SIGKILL", lines: ["Setting up lab-app"] };
   const reasons = (more: Partial<CommandFailure>) =>
     (["upgrade", "configure", "download"] as const).map((step) => failureOf(step, { ...killed, ...more }, 20).reason);

@@ -93,7 +93,7 @@ Deno.test("parseArchives() names each archive with its size", () => {
   assertEquals(parseArchives("nothing\n"), []);
 });
 
-Deno.test("parseAudit() names each package once, and dpkg for whatever else is told", () => {
+Deno.test("parseAudit() names each package once, and dpkg for any other line", () => {
   assertEquals(parseAudit("iU lab-app\niHRlibfoo:armhf\niF lab-app\n"), ["lab-app", "libfoo"]);
   assertEquals(parseAudit("iW lab-app\ndpkg was interrupted before it was done\n"), ["lab-app", "dpkg"]);
   assertEquals([parseAudit(""), parseAudit("\n")], [[], []]);

@@ -70,7 +70,7 @@ Deno.test("unitCommand() orders a step again that systemd has not begun, as ofte
   assertEquals([refused.run.begun, refused.calls.filter((call) => call === "show").length], [false, UNIT_STARTS_MAX]);
 });
 
-Deno.test("unitCommand() tells that systemd-run cannot be started, and rejects when the updater stops", async () => {
+Deno.test("unitCommand() reports that systemd-run cannot be started, and rejects when the updater stops", async () => {
   const tool = (): Promise<ToolRun> => Promise.resolve({ end: "exit", exitCode: 0, stdout: NONE.stdout, message: "" });
   const clock = new FakeClock();
   const broken = unitCommand({
