@@ -1,5 +1,5 @@
 /**
- * What a command needs of a fleet: the resources, and what devices report themselves.
+ * The port through which a client sees a fleet: the resources, and what the devices report.
  *
  * @module
  */
@@ -12,108 +12,84 @@ import type { ResourceStore } from "./stores/port.ts";
 import type { TaskPlan } from "./tasks/plan.ts";
 import type { LeftOutDevice } from "./tasks/targets.ts";
 
-/** A document of a device, as it stands in NATS. */
+/** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
 export type Reported<T> =
   | { readonly kind: "absent" }
-  /** `receivedAtMs` is when the broker received it, by its clock, in ms since the epoch. */
   | { readonly kind: "value"; readonly value: T; readonly receivedAtMs: number }
-  /** There is one, and it breaks its contract. */
+  /** It exists but violates its contract. */
   | { readonly kind: "unreadable"; readonly problem: string; readonly receivedAtMs: number }
-  /** Nobody knows: the bucket is not there, or the login may not read it. */
+  /** The bucket is missing, or the login may not read it. */
   | { readonly kind: "unavailable"; readonly problem: string };
 
-/** When the broker received the newest heartbeat of each device; `problem` when that cannot be known. */
-export interface HeartbeatTimes {
-  readonly receivedAtMs: ReadonlyMap<string, number>;
-  readonly problem?: string;
+export function reportedValue<T>(reported: Reported<T>): T | undefined {
+  return reported.kind === "value" ? reported.value : undefined;
 }
 
-/** What a device was told of a deployment, and what it says of it. */
+/** The result of reading a bucket. If the bucket is unavailable, `found` is empty and `problem` says why. */
+export interface Listing<T> {
+  readonly found: T;
+  readonly problem?: string | undefined;
+}
+
 export interface DeploymentOnDevice {
   readonly deviceId: string;
-  /** UID of the deployment. */
+  /** The deployment's UID. */
   readonly deploymentId: string;
-  readonly told: Reported<DesiredEntry>;
+  readonly desired: Reported<DesiredEntry>;
   readonly status: Reported<DeploymentStatus>;
 }
 
-/** Deployments on devices; `problem` when they cannot be known. */
-export interface DeploymentsOnDevices {
-  /** In order of device and deployment. */
-  readonly found: readonly DeploymentOnDevice[];
-  readonly problem?: string;
-}
-
-/** What stands in the buckets of one target of a run. */
-export interface TaskTargetDocuments {
-  readonly hasIntent: boolean;
-  /** Whether it had an intent that was taken back, or removed at its end. */
-  readonly hadIntent: boolean;
-  readonly status: Reported<SystemUpgradeStatus>;
-}
-
-/** A run on its devices. */
-export interface TaskOnDevices {
-  /** The frozen plan; null where there is none, or none that can be read. */
-  readonly plan: TaskPlan | null;
-  /** Devices that matched and are no targets; null where nobody wrote them down, or they cannot be read. */
-  readonly leftOut: readonly LeftOutDevice[] | null;
-  /** By device: those that have or had an intent, or say something. */
-  readonly found: ReadonlyMap<string, TaskTargetDocuments>;
-  /** Why something of it cannot be known. */
-  readonly problem?: string;
-}
-
-/** A system upgrade of one device. */
 export interface SystemUpgradeOnDevice {
-  /** UID of the run that it belongs to. */
+  /** The task's UID. */
   readonly runId: string;
-  /** The run's name; absent when its plan is gone. */
-  readonly runName?: string;
+  /** Unknown once the task's plan has expired. */
+  readonly runName?: string | undefined;
   readonly intent: Reported<SystemUpgradeAttempt>;
   readonly status: Reported<SystemUpgradeStatus>;
 }
 
-/** System upgrades of a device; `problem` when they cannot be known. */
-export interface SystemUpgradesOnDevice {
-  /** The latest first; what the device has not answered comes before all others. */
-  readonly found: readonly SystemUpgradeOnDevice[];
-  readonly problem?: string;
+export interface TaskTargetDocuments {
+  readonly hasIntent: boolean;
+  /** Its intent was withdrawn, or removed after the upgrade ended. */
+  readonly hadIntent: boolean;
+  readonly status: Reported<SystemUpgradeStatus>;
 }
 
-/** Records of runs that are over; `problem` when they cannot be known. */
-export interface TaskHistory {
-  /** The latest first. */
-  readonly found: readonly TaskHistoryRecord[];
-  /** Keys of records that cannot be read. */
+/** `found` has every device that has or had an intent, or reports a status. */
+export interface TaskOnDevices extends Listing<ReadonlyMap<string, TaskTargetDocuments>> {
+  /** Null if missing or unreadable. */
+  readonly plan: TaskPlan | null;
+  /** Devices that matched but are not targets. Null if the list is missing or unreadable. */
+  readonly leftOut: readonly LeftOutDevice[] | null;
+}
+
+export interface TaskHistory extends Listing<readonly TaskHistoryRecord[]> {
+  /** The keys of unreadable records. */
   readonly unreadable: readonly string[];
-  readonly problem?: string;
 }
 
-/** A fleet. Reads of what devices report never throw for a missing bucket: a resource can be shown without it. */
+export type DeploymentScope = { readonly deploymentId: string } | { readonly deviceId: string };
+
+/** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
 export interface FleetAccess {
   readonly store: ResourceStore;
-  /** Whether others can read the login of this very program. */
+  /** Whether this client sends its own login unencrypted. */
   readonly loginInClear: boolean;
-  /** The present by the broker's clock, in ms since the epoch; by the local one while the broker does not tell. */
-  nowMs(): Promise<number>;
-  /** The newest heartbeat of a device. */
+  /** The broker's time in ms since the epoch, or the local time if the broker does not report one. */
+  nowMs(): number;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
-  /** Times of all newest heartbeats, or of the named devices only. */
-  heartbeatTimes(deviceIds: readonly string[] | null): Promise<HeartbeatTimes>;
-  /** The upgrade status that a device mirrors into NATS. */
+  /** When the broker received the latest heartbeat of these devices, and possibly of others. */
+  heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, number>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
-  /** The attempt that the operator wants the device to make. */
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
-  /** Everything that devices were told or say of one deployment, or that is told and said of all on one device. */
-  deployments(of: { readonly deploymentId: string } | { readonly deviceId: string }): Promise<DeploymentsOnDevices>;
-  /** The system upgrades of a device that are kept. */
-  systemUpgrades(deviceId: string): Promise<SystemUpgradesOnDevice>;
-  /** The plan of a run, its intents, and what devices say. */
+  /** Sorted by device, then by deployment UID. */
+  deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
+  /** Unanswered ones first, then newest first. */
+  systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;
-  /** What stays of runs that are over, deleted ones included. */
+  /** Finished and deleted tasks, newest first. */
   taskHistory(): Promise<TaskHistory>;
-  /** Calls a listener when the connection is lost (false) and when it is back (true). @returns a function that ends it */
+  /** Reports disconnects and reconnects until the returned function is called. */
   onConnection(listener: (connected: boolean) => void): () => void;
   close(): Promise<void>;
 }

@@ -1,7 +1,6 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../tests/fakes/memory_fleet.ts";
-import { MemoryTerminal } from "../tests/fakes/memory_terminal.ts";
-import { runFleetctl } from "./run_fleetctl.ts";
+import { runLine } from "../tests/fakes/memory_fleetctl.ts";
 
 /** What a command says beside its result, in a fleet of four devices whose logins others can read. */
 async function warnings(line: string, ownInClear: boolean): Promise<string> {
@@ -17,19 +16,9 @@ async function warnings(line: string, ownInClear: boolean): Promise<string> {
     await fleet.device(name, [], sampleDeviceStatus({ conditions: [condition] }));
   }
   fleet.bus.loginInClear = ownInClear;
-  const terminal = new MemoryTerminal();
-  const code = await runFleetctl(line.split(" "), {
-    terminal,
-    version: "1.2.3",
-    readInput: () => Promise.reject(new Error("nothing is read")),
-    resolveConnection: () =>
-      Promise.resolve({ servers: ["nats://m"], serversFrom: "--server", auth: { kind: "none" }, timeoutMs: 1_000 }),
-    openFleet: () => Promise.resolve(fleet.access),
-    environment: () => undefined,
-    signal: new AbortController().signal,
-  });
-  assertEquals(code, 0, terminal.stderr);
-  return terminal.stderr;
+  const { code, err } = await runLine(fleet, line);
+  assertEquals(code, 0, err);
+  return err;
 }
 
 Deno.test("fleetctl warns at each command while others can read its own login", async () => {
@@ -43,7 +32,7 @@ Deno.test("fleetctl warns at each command while others can read its own login", 
 Deno.test("fleetctl get devices names those whose login others can read", async () => {
   assertMatch(
     await warnings("get devices", false),
-    /^fleetctl: warning: the login .*, of 4 devices: a, b, c and 1 more\n$/,
+    /^fleetctl: warning: on 4 devices \(a, b, c and 1 more\), the login .*\n$/,
   );
-  assertMatch(await warnings("get device b", false), /^fleetctl: warning: the login .*, of 1 device: b\n$/);
+  assertMatch(await warnings("get device b", false), /^fleetctl: warning: on 1 device \(b\), the login .*\n$/);
 });

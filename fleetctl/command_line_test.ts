@@ -1,91 +1,76 @@
-import { assert, assertEquals } from "@std/assert";
-import { parseCommandLine } from "./command_line.ts";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { FleetError } from "../contracts/errors.ts";
+import { RESOURCE_KINDS } from "../contracts/resource.ts";
+import { namesOfKind } from "../fleet/kinds/registry.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../tests/fakes/memory_fleet.ts";
+import { parseLine, runLine } from "../tests/fakes/memory_fleetctl.ts";
+import type { ConnectionFlags } from "./connection/settings.ts";
+import { readManifest } from "./manifest/read_manifest.ts";
 import { EXIT_MEANINGS } from "./errors.ts";
-import type { Invocation } from "./invocation.ts";
-import { namesOfKind } from "./kind_terms.ts";
-import { FLEETCTL_KINDS } from "./manifest/manifest_input.ts";
 
-const parse = (line: string) => parseCommandLine(line.split(" ").filter((part) => part !== ""), "1.2.3", null);
-
-function invocationOf(line: string): Invocation {
-  const parsed = parse(line);
-  assert(parsed.kind === "run", parsed.kind === "run" ? "" : parsed.text);
-  return parsed.invocation;
-}
-
-function usageOf(line: string): string {
-  const parsed = parse(line);
+async function usageOf(line: string): Promise<string> {
+  const parsed = await parseLine(line);
   assert(parsed.kind === "usage", `${line}: ${JSON.stringify(parsed)}`);
   return parsed.text;
 }
 
-Deno.test("parseCommandLine() reads every command", () => {
-  const none = { selector: {}, output: "table" };
-  const cases: Record<string, unknown> = {
-    "apply -f a.yaml -f - --dry-run": {
-      command: "apply",
-      files: ["a.yaml", "-"],
-      dryRun: true,
-      yes: false,
-      output: "table",
+async function connectionOf(line: string): Promise<ConnectionFlags | undefined> {
+  let flags: ConnectionFlags | undefined;
+  await runLine(await MemoryFleet.open(), line, {
+    resolveConnection: (given) => {
+      flags = given;
+      return Promise.reject(new FleetError("Cannot connect", { code: "E_USAGE" }));
     },
-    "get devices": { command: "get", kind: "Device", names: [], ...none },
-    "get release a b -o yaml": {
-      command: "get",
-      kind: "AgentRelease",
-      names: ["a", "b"],
-      selector: {},
-      output: "yaml",
-    },
-    "get devices -l site=lab,rack=7 -l empty= -o name": {
-      command: "get",
-      kind: "Device",
-      names: [],
-      selector: { site: "lab", rack: "7", empty: "" },
-      output: "name",
-    },
-    "watch releases --output json": { command: "watch", kind: "AgentRelease", names: [], selector: {}, output: "json" },
-    "describe device d1": { command: "describe", kind: "Device", names: ["d1"], output: "table" },
-    "describe device/d1 device/d2": { command: "describe", kind: "Device", names: ["d1", "d2"], output: "table" },
-    "delete agentrelease/x --ignore-not-found": {
-      command: "delete",
-      kind: "AgentRelease",
-      names: ["x"],
-      ignoreNotFound: true,
-      dryRun: false,
-      yes: false,
-    },
-    "release pause x": { command: "change-release", change: "pause", names: ["x"], dryRun: false, yes: false },
-    "release retry x y --yes": {
-      command: "change-release",
-      change: "retry",
-      names: ["x", "y"],
-      dryRun: false,
-      yes: true,
-    },
-    "release devices x": { command: "release-devices", name: "x", phase: "targets", ...none },
-    "release devices x --phase rolledBack": { command: "release-devices", name: "x", phase: "rolled-back", ...none },
-    "release devices x --phase rolled-back": { command: "release-devices", name: "x", phase: "rolled-back", ...none },
-    "get deploy": { command: "get", kind: "FleetDeployment", names: [], ...none },
-    "describe fleetdeployment/web.eu": {
-      command: "describe",
-      kind: "FleetDeployment",
-      names: ["web.eu"],
-      output: "table",
-    },
-    "deployment devices web": { command: "deployment-devices", name: "web", phase: "targets", ...none },
-    "deployment devices web --phase failed -o json": {
-      command: "deployment-devices",
-      name: "web",
-      phase: "failed",
-      selector: {},
-      output: "json",
-    },
+  });
+  return flags;
+}
+
+Deno.test("fleetctl passes names, selectors and phases to the command", async () => {
+  const fleet = await MemoryFleet.open();
+  const rolledBack = sampleDeviceStatus({ desiredRelease: "a", desiredReason: "RolledBack" });
+  await fleet.device("d1", [], rolledBack, { site: "lab", rack: "7", empty: "" });
+  await fleet.device("d2", [], sampleDeviceStatus({ desiredRelease: "a" }), { site: "lab", rack: "7" });
+  for (const name of ["a", "b", "c"]) await fleet.release(name);
+  await fleet.deployment("web.eu");
+  const cases = {
+    "get release b a -o name": "agentrelease/b\nagentrelease/a\n",
+    "get devices -l site=lab,rack=7 -l empty= -o name": "device/d1\n",
+    "get device/d1 device/d2 --output name": "device/d1\ndevice/d2\n",
+    "get fleetdeployment/web.eu -o name": "fleetdeployment/web.eu\n",
+    "release devices a -o name": "device/d1\ndevice/d2\n",
+    "release devices a --phase rolledBack -o name": "device/d1\n",
+    "release devices a --phase rolled-back -o name": "device/d1\n",
+    "release pause a b --yes": "agentrelease/a paused\nagentrelease/b paused\n",
+    "delete agentrelease/x --ignore-not-found": "",
+    "device confirm d1": "device/d1 confirmed\n",
   };
-  for (const [line, expected] of Object.entries(cases)) assertEquals(invocationOf(line), expected as Invocation, line);
+  for (const [line, out] of Object.entries(cases)) assertEquals(await runLine(fleet, line), { code: 0, out, err: "" });
+  const { err } = await runLine(fleet, "deployment devices web.eu --phase failed");
+  assertEquals(err, "fleetctl: web.eu has no matching devices in phase failed\n");
 });
 
-Deno.test("parseCommandLine() takes connection options before and after the command", () => {
+Deno.test("fleetctl task run builds the spec from its options", async () => {
+  const fleet = await MemoryFleet.open();
+  await runLine(fleet, "task run full --group a --group b -l site=lab --deadline 90m --yes");
+  await runLine(fleet, "task run plain --group a --yes");
+  const targetSelector = { matchLabels: { site: "lab" } };
+  assertEquals((await fleet.store.list("TaskRun")).map(({ spec }) => spec), [
+    { allowedGroups: ["a", "b"], targetSelector, deadlineSeconds: 5_400, systemUpgradeV1: {} },
+    { allowedGroups: ["a"], targetSelector: {}, deadlineSeconds: 21_600, systemUpgradeV1: {} },
+  ]);
+  assertEquals((await runLine(fleet, "task get plain -o name")).out, "taskrun/plain\n");
+  assertStringIncludes((await runLine(fleet, "task history up")).err, "no finished task is named up");
+  assertEquals((await parseLine("task devices up --phase failed --reason DiskFull")).kind, "run");
+});
+
+Deno.test("fleetctl apply --help shows a valid manifest of every kind", async () => {
+  const [, examples = ""] = (await parseLine("apply --help")).text.split("Example manifests:\n");
+  const yaml = examples.replaceAll(/^ {2}/gm, "").replace("//…", "//host.example/agent").replace("…", "a".repeat(64));
+  const { inputs, problems } = readManifest("help", new TextEncoder().encode(yaml));
+  assertEquals([problems, inputs.map(({ input }) => input.kind)], [[], [...RESOURCE_KINDS]]);
+});
+
+Deno.test("fleetctl takes connection options before and after the command", async () => {
   const expected = { servers: ["nats://a", "nats://b"], user: "u", passwordFile: "p", timeoutSeconds: 3 };
   for (
     const line of [
@@ -93,34 +78,29 @@ Deno.test("parseCommandLine() takes connection options before and after the comm
       "get devices --server nats://a --server nats://b --user u --password-file p --timeout 3",
     ]
   ) {
-    const parsed = parse(line);
-    assert(parsed.kind === "run");
-    assertEquals(parsed.connection, expected);
+    assertEquals(await connectionOf(line), expected);
   }
-  const parsed = parse("get devices");
-  assert(parsed.kind === "run");
-  assertEquals(parsed.connection, { servers: [] });
+  assertEquals(await connectionOf("get devices"), { servers: [] });
 });
 
-Deno.test("parseCommandLine() takes a timeout up to its limit", () => {
+Deno.test("fleetctl takes a timeout up to its limit", async () => {
   for (const seconds of [1, 2, 3_599, 3_600]) {
-    const parsed = parse(`--timeout ${seconds} get devices`);
-    assert(parsed.kind === "run" && parsed.connection.timeoutSeconds === seconds);
+    assertEquals((await connectionOf(`--timeout ${seconds} get devices`))?.timeoutSeconds, seconds);
   }
 });
 
-Deno.test("parseCommandLine() says what is wrong with a line, and guesses what was meant", () => {
+Deno.test("fleetctl says what is wrong with a line, and guesses what was meant", async () => {
   const cases: Record<string, string> = {
     "gte devices": "unknown command 'gte'",
     "get devics": "did you mean devices?",
     "get": "missing required argument 'kind'",
     "get devices --selektor a=b": "(Did you mean --selector?)",
-    "get devices -l site": "write it as label=value",
-    "get devices -l a=b,a=c": "names a twice",
+    "get devices -l site": "Expected label=value",
+    "get devices -l a=b,a=c": "Label a has two values",
     "get devices -l a=b!": "--selector.a: is not a label value",
     "get devices -o xml": "Allowed choices are table, json, yaml, name",
     "watch devices -o yaml": "Allowed choices are table, json, name",
-    "describe device": "no name is given",
+    "describe device": "missing device name",
     "describe device/": '"": must be a device id',
     "describe device Bad_Name": '"Bad_Name": is not a device id (lower-case letters',
     "get release a..b": '"a..b": is not a resource name',
@@ -128,47 +108,61 @@ Deno.test("parseCommandLine() says what is wrong with a line, and guesses what w
     "release devices A": '"A": is not a resource name',
     "describe device/a b": "must be KIND/NAME",
     "delete device/a release/b": "all names must be of one kind",
-    "apply": "no file is given",
-    "apply -f - -f -": "- is given twice",
+    "apply": "missing manifest",
+    "apply -f - -f -": "-f - can be given only once",
     "apply -f a extra": "too many arguments",
-    "release devices x --phase fialed": "Did you mean failed?",
+    "release devices x --phase fialed": "did you mean failed?",
     "release devices": "missing required argument 'name'",
     "release": "Usage: fleetctl release",
     "--timeout 0 get devices": "whole seconds from 1 to 3600",
     "--timeout 3601 get devices": "whole seconds from 1 to 3600",
     "--password x get devices": "unknown option '--password'",
+    "task run up": "required option '--group <group>'",
+    "task run Up --group a": "is not a resource name",
+    "task run up --group a --deadline 8d": "from 60s to 7d",
+    "task run up --group a --deadline 59s": "from 60s to 7d",
+    "task run up --group a --deadline soon": "from 60s to 7d",
+    "task run up --group a --group a": "fleetctl: --group",
+    "task devices up --reason no-reason": "fleetctl: --reason",
+    "task devices up --phase cancelled": "Expected one of targets",
+    "task cancel up": "unknown command 'cancel'",
+    "task history Not_A_Name": "is not a resource name",
     "": "Usage: fleetctl",
   };
   for (const [line, expected] of Object.entries(cases)) {
-    const text = usageOf(line);
+    const text = await usageOf(line);
     assert(text.includes(expected), `${JSON.stringify(line)} gave ${text}`);
     assert(!text.startsWith("error:"), text);
   }
 });
 
-Deno.test("parseCommandLine() gives help with examples, and the version", () => {
-  const parsed = parse("--version");
+Deno.test("fleetctl gives help with examples, and the version", async () => {
+  const parsed = await parseLine("--version");
   assertEquals(parsed, { kind: "text", text: "1.2.3\n" });
   for (const name of ["apply", "get", "describe", "watch", "delete", "release"]) {
     for (const line of [`${name} --help`, `help ${name}`]) {
-      const help = parse(line);
+      const help = await parseLine(line);
       assert(help.kind === "text" && help.text.includes("Examples:"), line);
       assert(help.text.includes(`fleetctl ${name}`));
     }
   }
-  const root = parse("--help");
+  const root = await parseLine("--help");
   assert(root.kind === "text");
   for (const [code, meaning] of EXIT_MEANINGS) assert(root.text.includes(`${code}  ${meaning}`), meaning);
 });
 
-Deno.test("parseCommandLine() knows every name of every kind, and helps with those that nobody knows", () => {
-  for (const kind of FLEETCTL_KINDS) {
+Deno.test("fleetctl knows every name of every kind, and helps with those that nobody knows", async () => {
+  for (const kind of RESOURCE_KINDS) {
     for (const name of namesOfKind(kind)) {
-      const found = invocationOf(`get ${name.toUpperCase()}`);
-      assertEquals(found.command === "get" ? found.kind : undefined, kind, name);
+      const { out } = await runLine(await MemoryFleet.open(), `get ${name.toUpperCase()} -o json`);
+      assertEquals(JSON.parse(out).kind, `${kind}List`, name);
     }
   }
-  assert(usageOf("get deplyoments").includes("use devices, releases, deployments or tasks; did you mean deployments?"));
-  assert(usageOf("deployment devices web --phase faild").includes("Did you mean failed?"));
-  assert(usageOf("deployment devices -web-").startsWith("fleetctl: "));
+  assert(
+    (await usageOf("get deplyoments")).includes(
+      "use devices, releases, deployments or tasks; did you mean deployments?",
+    ),
+  );
+  assert((await usageOf("deployment devices web --phase faild")).includes("did you mean failed?"));
+  assert((await usageOf("deployment devices -web-")).startsWith("fleetctl: "));
 });

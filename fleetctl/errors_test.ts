@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
 import { BusConnectError, type ConnectStep } from "../lib/bus/bus_error.ts";
-import type { ConnectionSettings } from "./connection/connection_settings.ts";
+import type { ConnectionSettings } from "./connection/settings.ts";
 import { explainError } from "./errors.ts";
 
 const SETTINGS: ConnectionSettings = {
@@ -26,25 +26,27 @@ Deno.test("explainError() says where it looked and what to do when NATS cannot b
   const hints = (step: ConnectStep, settings = SETTINGS) =>
     explainError(new BusConnectError(step, "x"), settings).hints;
   assertEquals(hints("network"), [
-    "tried nats://a:4222, nats://b:4222 (from FLEETCTL_SERVERS), at most 15 s",
-    "is nats-server running there, and does a firewall let this machine through?",
+    "tried nats://a:4222, nats://b:4222 (from FLEETCTL_SERVERS) with a timeout of 15 s",
+    "check that nats-server is running there, and that no firewall blocks the port",
   ]);
   assert(hints("tls")[1]?.includes("--ca-file"));
-  assert(hints("tls", { ...SETTINGS, caFile: "/ca.pem" })[1]?.includes("an authority of /ca.pem"));
+  assert(hints("tls", { ...SETTINGS, caFile: "/ca.pem" })[1]?.includes("a CA in /ca.pem"));
   assert(hints("dns")[1]?.includes("getent hosts"));
-  assert(hints("nats")[1]?.includes("the right port"));
-  assert(hints("network", { ...SETTINGS, serversFrom: "the default" })[1]?.includes("--server or FLEETCTL_SERVERS"));
+  assert(hints("nats")[1]?.includes("check the port"));
+  assert(
+    hints("network", { ...SETTINGS, serversFrom: "the default" })[1]?.includes("--server or set FLEETCTL_SERVERS"),
+  );
   assertEquals(explain("E_BUS_UNREACHABLE", SETTINGS).hints, [
-    "the connection was lost on the way: look at what was done with fleetctl get, and go on from there",
+    "the connection was lost; use 'fleetctl get' to see what took effect before you retry",
   ]);
 });
 
 Deno.test("explainError() names the login that was refused, and its file, but no secret", () => {
   assert(
-    explain("E_BUS_AUTH", SETTINGS).hints[0]?.startsWith("logged in as ops with the password of /run/secrets/ops"),
+    explain("E_BUS_AUTH", SETTINGS).hints[0]?.startsWith("tried user ops with the password in /run/secrets/ops"),
   );
   const none = explain("E_BUS_AUTH", { ...SETTINGS, auth: { kind: "none" } });
-  assert(none.hints[0]?.startsWith("logged in without a user"));
+  assert(none.hints[0]?.startsWith("no login was given"));
   const value = explain("E_BUS_AUTH", { ...SETTINGS, auth: { kind: "token", token: { value: "s3cret" } } });
   assert(!JSON.stringify(value).includes("s3cret"));
 });

@@ -1,15 +1,15 @@
 /**
- * `fleetctl`: drives a fleet through its resources.
+ * The entry point of `fleetctl`.
  *
  * @module
  */
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { runProgram } from "../lib/program.ts";
 import { openFleet } from "./connection/open_fleet.ts";
-import { resolveConnection } from "./connection/resolve_connection.ts";
-import { listInputs, readInput } from "./read_input.ts";
-import { runFleetctl } from "./run_fleetctl.ts";
+import { resolveConnection } from "./connection/settings.ts";
+import { listInputs, readInput } from "./manifest/read_input.ts";
 import { processTerminal } from "./render/terminal.ts";
+import { runFleetctl } from "./run_fleetctl.ts";
 
 const environment = (name: string) => Deno.env.get(name);
 

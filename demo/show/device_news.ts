@@ -5,7 +5,7 @@
  */
 import type { AgentUpgradeStatus, UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
-import type { Tone } from "../../fleetctl/render/terminal.ts";
+import type { Tone } from "../../fleet/display/blocks.ts";
 import { seconds } from "../figures.ts";
 
 /** What is known of a device. */

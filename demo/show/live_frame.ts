@@ -3,8 +3,9 @@
  *
  * @module
  */
+import type { Column } from "../../fleet/display/blocks.ts";
+import { renderTable } from "../../fleetctl/render/table.ts";
 import type { Paint } from "../../fleetctl/render/terminal.ts";
-import { type Column, renderTable } from "../../fleetctl/render/table.ts";
 import type { DeviceRow } from "./device_news.ts";
 
 const COLUMNS: readonly Column<DeviceRow>[] = [

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { age, ageOf, duration, instantWithAge } from "./format.ts";
+import { age, ageOf, byteSize, duration, instantWithAge } from "./format.ts";
 
 Deno.test("age() changes its unit when two of the next one are full", () => {
   const cases: readonly (readonly [number, string])[] = [
@@ -38,4 +38,18 @@ Deno.test("duration() has decimals below two minutes only", () => {
 
 Deno.test("instantWithAge() shows both", () => {
   assertEquals(instantWithAge("1970-01-01T00:00:00.000Z", 200_000), "1970-01-01T00:00:00.000Z (3m ago)");
+});
+
+Deno.test("byteSize() changes its unit at 1024", () => {
+  const sizes = [0, 1, 1_023, 1_024, 104_857_600, 1_048_575, 3 * 1_024 ** 4, 5_000 * 1_024 ** 5];
+  assertEquals(sizes.map(byteSize), [
+    "0 B",
+    "1 B",
+    "1023 B",
+    "1.0 KiB",
+    "100.0 MiB",
+    "1.0 MiB",
+    "3.0 TiB",
+    "5000.0 PiB",
+  ]);
 });

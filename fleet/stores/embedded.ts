@@ -6,10 +6,11 @@
  */
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { bounded, labels as labelsFormat } from "../../contracts/formats.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { BusEntry, KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import type { Labels } from "../kinds/kind.ts";
+import { KINDS } from "../kinds/registry.ts";
 import type {
   ChangesSpan,
   ResourceInput,
@@ -31,7 +32,7 @@ import {
   resourceOfParts,
   type StoredDocument,
 } from "./resource_document.ts";
-import { type Labels, RESOURCE_RULES } from "./resource_rules.ts";
+import { bounded, labels as labelsFormat } from "../../contracts/formats.ts";
 
 /** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
@@ -124,7 +125,7 @@ export class EmbeddedStore implements ResourceStore {
   ): Promise<StoreWrite<K>> {
     return await this.#rewrite(kind, name, resourceVersion, ({ parts: { metadata, spec } }) => {
       const document = { ...(spec as object), ...members };
-      return { labels: metadata.labels, spec: RESOURCE_RULES[kind].spec(document, "spec"), document };
+      return { labels: metadata.labels, spec: KINDS[kind].spec(document, "spec"), document };
     });
   }
 
@@ -143,7 +144,7 @@ export class EmbeddedStore implements ResourceStore {
     if (resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
     const { labels, spec, document } = change(current);
     const specChanged = canonicalJson(resource.spec) !== canonicalJson(spec);
-    const { immutable } = RESOURCE_RULES[kind];
+    const { immutable } = KINDS[kind];
     if (specChanged && immutable !== undefined) {
       throw new FleetError(immutable, { code: "E_STORE_IMMUTABLE", failureClass: "policy", field: "spec" });
     }
@@ -164,7 +165,7 @@ export class EmbeddedStore implements ResourceStore {
     status: NonNullable<ResourceOf[K]["status"]>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
-    const decoded = RESOURCE_RULES[kind].status(status, "status");
+    const decoded = KINDS[kind].status(status, "status");
     const current = await this.#read(kind, name);
     if (current === null) return { ok: false, why: "not-found" };
     if (current.resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
@@ -207,10 +208,10 @@ function checkInput<K extends ResourceKind>(
   kind: K,
   input: ResourceInput<K>,
 ): { labels: Labels; spec: ResourceOf[K]["spec"] } {
-  const rules = RESOURCE_RULES[kind];
+  const rules = KINDS[kind];
   const name = rules.name(input.name, "metadata.name");
   // Added before validation, so that they count towards the limit on labels.
-  const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels(name) }, "metadata.labels");
+  const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
   return { labels, spec: rules.spec(input.spec, "spec") };
 }
 

@@ -12,8 +12,8 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, labels, resourceName, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { KINDS } from "../kinds/registry.ts";
 import type { ResourceOf } from "./port.ts";
-import { RESOURCE_RULES } from "./resource_rules.ts";
 
 /** Raised only when older versions must not read the document, so a newer schema is refused. */
 export const RESOURCE_DOCUMENT_SCHEMA = 1;
@@ -62,7 +62,7 @@ export function kindFilter(kind: ResourceKind): string {
  * @throws {FleetError} `E_DECODE` when the name breaks the kind's format: it would name another key, or none
  */
 export function resourceKey(kind: ResourceKind, name: string): string {
-  return keyPrefix(kind) + RESOURCE_RULES[kind].name(name, "metadata.name");
+  return keyPrefix(kind) + KINDS[kind].name(name, "metadata.name");
 }
 
 /** The inverse of {@link resourceKey}. */
@@ -89,7 +89,7 @@ export function encodeDocument<K extends ResourceKind>(parts: DocumentParts<K>):
 
 /** Builds a resource. @throws {FleetError} `E_DECODE` if spec, status or labels break the kind's rules */
 export function resourceOfParts<K extends ResourceKind>(parts: DocumentParts<K>, revision: number): ResourceOf[K] {
-  const rules = RESOURCE_RULES[parts.kind];
+  const rules = KINDS[parts.kind];
   const { name, uid, generation, creationTimestamp } = parts.metadata;
   const resource = {
     apiVersion: API_VERSION,
@@ -127,7 +127,7 @@ export function decodeDocument<K extends ResourceKind>(
     const { kind: storedKind, spec, status } = raw as Record<string, unknown>;
     if (storedKind !== kind) throw decodeError("kind", `is not ${kind}`);
     if (resourceKey(kind, metadata.name) !== key) throw decodeError("metadata.name", "is not the name of its key");
-    for (const [label, wanted] of Object.entries(RESOURCE_RULES[kind].forcedLabels(metadata.name))) {
+    for (const [label, wanted] of Object.entries(KINDS[kind].forcedLabels?.(metadata.name) ?? {})) {
       if (metadata.labels[label] !== wanted) throw decodeError(`metadata.labels.${label}`, `is not ${wanted}`);
     }
     const known = { ...(raw as { metadata: object }).metadata, ...metadata };

@@ -10,8 +10,15 @@ import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { readToEnd } from "../../lib/byte_io.ts";
 import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
-import type { Environment } from "../connection/connection_settings.ts";
-import type { RegistryFlags } from "./artifact_invocation.ts";
+import type { Environment } from "../connection/settings.ts";
+
+/** The `--registry-*` options. Each one overrides its environment variable. */
+export interface RegistryFlags {
+  readonly caFile?: string;
+  readonly user?: string;
+  readonly passwordFile?: string;
+  readonly authFile?: string;
+}
 
 export interface RegistryAccess {
   readonly caFile?: string;

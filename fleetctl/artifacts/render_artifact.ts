@@ -4,14 +4,15 @@
  * @module
  */
 import type { ReleaseArtifact } from "../../contracts/agent_release.ts";
-import { printable } from "../../lib/printable.ts";
-import { type Field, renderFields } from "../render/description.ts";
+import type { Column, Field } from "../../fleet/display/blocks.ts";
 import { byteSize } from "../../fleet/display/format.ts";
+import { printable } from "../../lib/printable.ts";
+import { renderFields } from "../render/description.ts";
 import { yamlText } from "../render/output.ts";
-import { type Column, type Layout, renderTable } from "../render/table.ts";
+import { type Layout, renderTable } from "../render/table.ts";
 import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
-import type { PushPlan } from "./push_plan.ts";
 import type { PushResult } from "./push_artifact.ts";
+import type { PushPlan } from "./push_plan.ts";
 
 /** The agents that a device would accept, as entries of a release. */
 export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArtifact[] {

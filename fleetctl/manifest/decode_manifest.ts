@@ -1,29 +1,58 @@
 /**
- * Decodes a document that a person wrote. Here, unlike on the wire, a member that nobody knows is an error: a typo must
- * not be ignored.
+ * Decodes one manifest document. Unlike on the wire, an unknown field is an error, so that typos are not ignored.
  *
  * @module
  */
-import { artifactProblems } from "../../contracts/agent_release.ts";
-import { type Decoder, flag, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
+import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import { type Decoder, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
+import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { instant, labels, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import { API_VERSION } from "../../contracts/resource.ts";
-import { workloadProblems } from "../../contracts/workload_rules.ts";
-import { RESOURCE_RULES } from "../../fleet/stores/resource_rules.ts";
-import { FLEETCTL_KINDS, type FleetctlKind, type ManifestInput, type ManifestProblem } from "./manifest_input.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import type { Labels } from "../../fleet/kinds/kind.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
 import { nearestName } from "./nearest_name.ts";
 
-/** A document that may be applied, or everything that is wrong with it. */
+/** A valid document. The spec lacks those of its kind's `commandFields` that the document omits. */
+export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
+  readonly kind: K;
+  readonly name: string;
+  readonly spec: Spec;
+  /** If absent, the stored labels are kept. */
+  readonly labels?: Labels;
+  /** An exported document applies only to the resource that it came from. */
+  readonly uid?: string;
+  /** An exported document applies only if the spec has not changed since. */
+  readonly generation?: number;
+  /** Checked only if there is no generation, because it also changes with every status write. */
+  readonly resourceVersion?: string;
+}
+
+export type ReleaseInput = InputOf<
+  "AgentRelease",
+  Omit<AgentReleaseSpec, "revision" | "paused"> & Partial<AgentReleaseSpec>
+>;
+
+export type ManifestInput = { [K in ResourceKind]: InputOf<K> }[Exclude<ResourceKind, "AgentRelease">] | ReleaseInput;
+
+export interface ManifestProblem {
+  /** The field's dotted path; empty for the document itself. */
+  readonly path: string;
+  readonly message: string;
+  /** What to write instead. */
+  readonly hint?: string;
+}
+
 export type DecodedManifest =
   | { readonly ok: true; readonly input: ManifestInput }
   | { readonly ok: false; readonly problems: readonly ManifestProblem[] };
 
 const anything: Decoder<unknown> = (value) => value;
 
-/** Members that the store makes are taken too, so that what `get` prints can be applied. */
+/** Includes the fields that the store sets, so that the output of `get` can be applied. */
 const metadataDecoder = {
   labels: optional(labels),
   uid: optional(uuid),
@@ -32,73 +61,43 @@ const metadataDecoder = {
   creationTimestamp: optional(instant),
 };
 
-function documentDecoder(kind: FleetctlKind) {
+function documentDecoder(kind: ResourceKind) {
   return object({
     apiVersion: oneOf([API_VERSION]),
     kind: oneOf([kind]),
-    metadata: object({ name: RESOURCE_RULES[kind].name, ...metadataDecoder }),
-    spec: RESOURCE_RULES[kind].spec as Decoder<unknown>,
+    metadata: object({ name: KINDS[kind].name, ...metadataDecoder }),
+    spec: KINDS[kind].spec as Decoder<unknown>,
     status: optional(anything),
   });
 }
 
-const DOCUMENTS = {
-  Device: documentDecoder("Device"),
-  AgentRelease: documentDecoder("AgentRelease"),
-  FleetDeployment: documentDecoder("FleetDeployment"),
-  TaskRun: documentDecoder("TaskRun"),
-};
-const header = object({ apiVersion: oneOf([API_VERSION]), kind: oneOf(FLEETCTL_KINDS) });
-/** Where the members that `fleetctl release` owns are left out, the decoder's defaults must not stand for them. */
-const ownedByCommands = object({ spec: object({ revision: optional(integer(1)), paused: optional(flag) }) });
+const header = object({ apiVersion: oneOf([API_VERSION]), kind: oneOf(RESOURCE_KINDS) });
 
-/**
- * Decodes one document.
- *
- * @param value The parsed document
- * @param base Dotted path where it stands. Default the document itself
- */
+/** `base` is the document's dotted path within a list. */
 export function decodeManifest(value: unknown, base = ""): DecodedManifest {
   const kind = attempt(() => header(value, base).kind);
   if (!kind.ok) return { ok: false, problems: [withKindHint(kind.problem, value)] };
-  const decoder = DOCUMENTS[kind.value];
+  const decoder = documentDecoder(kind.value);
   const problems = documentProblems(decoder, value, base);
   if (problems.length > 0) return { ok: false, problems };
   const { name, labels: given, resourceVersion, uid, generation } = decoder(value, base).metadata;
   const problem = forcedLabelProblem(kind.value, name, given, base);
   if (problem !== undefined) return { ok: false, problems: [problem] };
-  const common = {
-    name,
-    ...(given === undefined ? {} : { labels: given }),
-    ...(resourceVersion === undefined ? {} : { resourceVersion }),
-    ...(uid === undefined ? {} : { uid }),
-    ...(generation === undefined ? {} : { generation }),
+  const { spec, refused } = decodeSpec(kind.value, (value as { spec: object }).spec, pathBelow(base, "spec"));
+  if (refused.length > 0) return { ok: false, problems: refused };
+  const input = defined({ kind: kind.value, name, labels: given, resourceVersion, uid, generation, spec });
+  return { ok: true, input: input as ManifestInput };
+}
+
+function decodeSpec<K extends ResourceKind>(kind: K, written: object, path: string) {
+  const { spec: decode, specProblems, commandFields } = KINDS[kind];
+  const spec = decode(written, path);
+  // The decoder's defaults must not overwrite what a command has set.
+  const omitted = Object.keys(commandFields?.(undefined) ?? {}).filter((field) => !(field in written));
+  return {
+    spec: Object.fromEntries(Object.entries(spec).filter(([field]) => !omitted.includes(field))) as unknown,
+    refused: (specProblems?.(spec, path) ?? []).map(({ field = "", message }) => ({ path: field, message })),
   };
-  const input = { ...common, ...specOf(kind.value, value, base) };
-  const refused = refusals(input, pathBelow(base, "spec"));
-  return refused.length > 0 ? { ok: false, problems: refused } : { ok: true, input };
-}
-
-type KindAndSpec = { [K in FleetctlKind]: Pick<Extract<ManifestInput, { kind: K }>, "kind" | "spec"> }[FleetctlKind];
-
-function specOf(kind: FleetctlKind, value: unknown, base: string): KindAndSpec {
-  const source = (value as { spec: unknown }).spec;
-  const path = pathBelow(base, "spec");
-  if (kind === "Device") return { kind, spec: RESOURCE_RULES[kind].spec(source, path) };
-  if (kind === "FleetDeployment") return { kind, spec: RESOURCE_RULES[kind].spec(source, path) };
-  if (kind === "TaskRun") return { kind, spec: RESOURCE_RULES[kind].spec(source, path) };
-  const { revision: _revision, paused: _paused, ...spec } = RESOURCE_RULES[kind].spec(source, path);
-  return { kind, spec: { ...spec, ...ownedByCommands(value, base).spec } };
-}
-
-/** Rules that a person's document must keep, and that what is stored may break. */
-function refusals({ kind, spec }: KindAndSpec, path: string): ManifestProblem[] {
-  const problems = kind === "AgentRelease"
-    ? artifactProblems(spec.artifacts, pathBelow(path, "artifacts"))
-    : kind === "FleetDeployment"
-    ? workloadProblems(spec.podmanV0, pathBelow(path, "podmanV0"))
-    : [];
-  return problems.map(({ field = "", message }) => ({ path: field, message }));
 }
 
 function pathBelow(base: string, name: string): string {
@@ -118,13 +117,13 @@ function attempt<T>(decode: () => T): Attempt<T> {
   }
 }
 
-/** Everything that is wrong; a member that is missing because its name is mistyped is told once, where it stands. */
+/** A mistyped field is reported once, as unknown, and not also as missing. */
 function documentProblems(decoder: Decoder<unknown>, value: unknown, base: string): ManifestProblem[] {
   const meant = new Set<string>();
   const unknown = unknownMembers(decoder, value, base).map(({ path, name, known }) => {
     const nearest = nearestName(name, known);
     if (nearest !== undefined) meant.add(path.slice(0, path.length - name.length) + nearest);
-    const hint = nearest === undefined ? `known here: ${known.join(", ")}` : `did you mean ${nearest}?`;
+    const hint = nearest === undefined ? `known fields: ${known.join(", ")}` : `did you mean ${nearest}?`;
     return { path, message: `${path}: is not a known field`, hint };
   });
   const wrong = knownProblems(decoder, value, base).map(({ field, message }) => ({ path: field ?? "", message }));
@@ -135,7 +134,7 @@ function withKindHint(problem: ManifestProblem, value: unknown): ManifestProblem
   if (typeof value !== "object" || value === null) return problem;
   const { kind, apiVersion } = value as Record<string, unknown>;
   if (problem.path.endsWith("kind") && typeof kind === "string") {
-    const nearest = nearestName(kind, FLEETCTL_KINDS);
+    const nearest = nearestName(kind, RESOURCE_KINDS);
     return nearest === undefined ? problem : { ...problem, hint: `did you mean ${nearest}?` };
   }
   if (apiVersion !== API_VERSION) return { ...problem, hint: `write apiVersion: ${API_VERSION}` };
@@ -143,19 +142,19 @@ function withKindHint(problem: ManifestProblem, value: unknown): ManifestProblem
 }
 
 function forcedLabelProblem(
-  kind: FleetctlKind,
+  kind: ResourceKind,
   name: string,
   given: Readonly<Record<string, string>> | undefined,
   base: string,
 ): ManifestProblem | undefined {
-  for (const [label, wanted] of Object.entries(RESOURCE_RULES[kind].forcedLabels(name))) {
+  for (const [label, wanted] of Object.entries(KINDS[kind].forcedLabels?.(name) ?? {})) {
     const value = given !== undefined && Object.hasOwn(given, label) ? given[label] : wanted;
     if (value === wanted) continue;
     const path = pathBelow(base, `metadata.labels.${label}`);
     return {
       path,
       message: `${path}: is ${JSON.stringify(value)}, must be the name ${JSON.stringify(wanted)}`,
-      hint: "leave the label out: it is set by itself",
+      hint: "omit the label; it is set automatically",
     };
   }
   return undefined;

@@ -13,8 +13,7 @@ import {
 } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { hiddenCause } from "../../lib/config/written_text.ts";
-import { type DecodedManifest, decodeManifest } from "./decode_manifest.ts";
-import type { ManifestInput, ManifestProblem } from "./manifest_input.ts";
+import { type DecodedManifest, decodeManifest, type ManifestInput, type ManifestProblem } from "./decode_manifest.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
 
 interface DocumentPlace {

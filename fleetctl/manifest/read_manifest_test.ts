@@ -1,5 +1,4 @@
 import { assert, assertEquals } from "@std/assert";
-import { Buffer } from "node:buffer";
 import {
   FLEETCTL_PROBLEMS_MAX,
   MANIFEST_DOCUMENTS_MAX,
@@ -7,6 +6,7 @@ import {
   RESOURCE_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { readManifest, repeatedInputs } from "./read_manifest.ts";
+import { Buffer } from "node:buffer";
 
 const SHA = "a".repeat(64);
 const RELEASE = `apiVersion: fleet.nationtech.io/v1alpha1
@@ -65,7 +65,7 @@ Deno.test("readManifest() names the field, the line, the document and the neares
         document: 2,
         subject: "AgentRelease/agent-1-5",
         message: "spec.x: is not a known field",
-        hint: "known here: version, artifacts, revision, paused, allowedGroups, targetSelector, priority",
+        hint: "known fields: version, artifacts, revision, paused, allowedGroups, targetSelector, priority",
       },
       {
         line: 21,

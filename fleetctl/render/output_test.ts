@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { parse } from "yaml";
 import { yamlText } from "./output.ts";
+import { parse } from "yaml";
 
 Deno.test("yamlText() is read back as it was, by readers of both versions", () => {
   const value = {

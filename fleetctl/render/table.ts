@@ -1,64 +1,26 @@
 /**
- * Aligned tables for a terminal or a pipe.
+ * Aligned tables for a terminal or a pipe. Control characters in cells are escaped.
  *
  * @module
  */
+import type { Cell, CellValue, Column } from "../../fleet/display/blocks.ts";
 import { printable } from "../../lib/printable.ts";
-import type { Paint, Tone } from "./terminal.ts";
+import type { Paint, Terminal } from "./terminal.ts";
 
-/** One cell. */
-export interface Cell {
-  readonly text: string;
-  readonly tone?: Tone | undefined;
-}
-
-/** The cell of what is not there. */
-export const NONE: Cell = { text: "-", tone: "faint" };
-
-/** One column of a table. */
-export interface Column<Row> {
-  /** Upper case, as in the header line. */
-  readonly title: string;
-  readonly cell: (row: Row) => Cell | string;
-  /** Numbers stand to the right. Default left. */
-  readonly align?: "right";
-  /** Whether it may be cut so that a line fits the terminal. Default false: names and numbers are never cut. */
-  readonly cuttable?: boolean;
-}
-
-/** How a text is laid out. */
-export interface Layout {
-  /** Columns of the terminal; null when the output is none, and then nothing is cut. */
-  readonly width: number | null;
-  readonly paint: Paint;
-}
+export type Layout = Pick<Terminal, "width" | "paint">;
 
 const GAP = "  ";
-/** A cut column keeps enough to recognise what it says. */
+/** A truncated column keeps enough to be recognisable. */
 const CUT_MIN_CHARS = 12;
 
-/** Widths of the columns of a table, so that later lines can stand under the first ones. */
-export type ColumnWidths = readonly number[];
+type ColumnWidths = readonly number[];
 
-/**
- * Renders a header and the rows, each line ending in a line feed. Controls in a cell are written out.
- *
- * @param columns The columns
- * @param rows The rows
- * @param layout Terminal width and colours
- */
 export function renderTable<Row>(columns: readonly Column<Row>[], rows: readonly Row[], layout: Layout): string {
   const widths = columnWidths(columns, rows, layout.width);
   return renderHeader(columns, widths, layout.paint) + renderRows(columns, rows, widths, layout.paint);
 }
 
-/**
- * The width of each column: its widest cell, less where the terminal asks for it.
- *
- * @param columns The columns
- * @param rows The rows
- * @param width Columns of the terminal, or null
- */
+/** Each column is as wide as its widest cell, unless it must be truncated to fit `width`. */
 export function columnWidths<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -67,7 +29,7 @@ export function columnWidths<Row>(
   const widths = columns.map(({ title }) => title.length);
   for (const row of rows) {
     columns.forEach((column, index) => {
-      widths[index] = Math.max(widths[index] ?? 0, charCount(textOf(column.cell(row))));
+      widths[index] = Math.max(widths[index] ?? 0, charCount(printableCell(column.cell(row)).text));
     });
   }
   if (width === null) return widths;
@@ -91,25 +53,11 @@ function widestCuttable<Row>(columns: readonly Column<Row>[], widths: readonly n
   return found;
 }
 
-/**
- * The header line.
- *
- * @param columns The columns
- * @param widths Their widths
- * @param paint Colours
- */
 export function renderHeader<Row>(columns: readonly Column<Row>[], widths: ColumnWidths, paint: Paint): string {
   return renderLine(columns, columns.map(({ title }) => ({ text: title, tone: "strong" as const })), widths, paint);
 }
 
-/**
- * The lines of rows under widths that are known.
- *
- * @param columns The columns
- * @param rows The rows
- * @param widths Widths of the columns; a cell that is wider than an uncuttable column moves the rest of its line
- * @param paint Colours
- */
+/** A cell that is too wide for a column that cannot be truncated shifts the rest of its line. */
 export function renderRows<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -117,36 +65,33 @@ export function renderRows<Row>(
   paint: Paint,
 ): string {
   return rows.map((row) => {
-    const cells = columns.map((column) => {
-      const cell = column.cell(row);
-      return typeof cell === "string" ? { text: cell } : cell;
-    });
+    const cells = columns.map((column) => column.cell(row));
     return renderLine(columns, cells, widths, paint);
   }).join("");
 }
 
 function renderLine<Row>(
   columns: readonly Column<Row>[],
-  cells: readonly Cell[],
+  cells: readonly CellValue[],
   widths: ColumnWidths,
   paint: Paint,
 ): string {
   const last = columns.length - 1;
   const parts = columns.map((column, index) => {
     const width = widths[index] ?? 0;
-    const cell = cells[index];
-    const whole = printable(cell?.text ?? "");
+    const { text: whole, tone } = printableCell(cells[index]);
     const text = column.cuttable === true ? cut(whole, width) : whole;
     const fill = " ".repeat(Math.max(0, width - charCount(text)));
-    const painted = paint(text, cell?.tone);
+    const painted = paint(text, tone);
     if (column.align === "right") return fill + painted;
     return index === last ? painted : painted + fill;
   });
   return `${parts.join(GAP).trimEnd()}\n`;
 }
 
-function textOf(cell: Cell | string): string {
-  return printable(typeof cell === "string" ? cell : cell.text);
+export function printableCell(value: CellValue): Cell {
+  if (value === undefined) return { text: "-", tone: "faint" };
+  return typeof value === "string" ? { text: printable(value) } : { text: printable(value.text), tone: value.tone };
 }
 
 function charCount(text: string): number {

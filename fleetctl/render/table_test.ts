@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
+import type { Column } from "../../fleet/display/blocks.ts";
+import { columnWidths, renderRows, renderTable } from "./table.ts";
 import { ansiPaint, plainPaint } from "./terminal.ts";
-import { type Column, columnWidths, renderRows, renderTable } from "./table.ts";
 
 interface Row {
   readonly name: string;

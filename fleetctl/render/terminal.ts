@@ -1,42 +1,36 @@
 /**
- * Colours, by meaning. Whether there are any is decided once, where the output is known.
+ * The standard streams: colours, questions, notes and progress.
  *
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
 import { PROGRESS_AFTER_MS } from "../../contracts/limits.ts";
+import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
+import { printable } from "../../lib/printable.ts";
 
-/** What a text is, for the eye. */
-export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
-
-/** Puts a tone on a text; the identity when there are no colours. */
 export type Paint = (text: string, tone: Tone | undefined) => string;
 
 const CODES: Readonly<Record<Tone, number>> = { good: 32, busy: 33, bad: 31, faint: 2, strong: 1 };
 
-/** No colours: pipes, files, `NO_COLOR`. */
 export const plainPaint: Paint = (text) => text;
 
-/** ANSI colours from the terminal's own palette, so that they fit its background. */
+/** Uses the terminal's own palette, which suits its background. */
 export const ansiPaint: Paint = (text, tone) =>
   tone === undefined || text === "" ? text : `\u001b[${CODES[tone]}m${text}\u001b[0m`;
 
-/** The two outputs of a command. Writes end in order; a closed output is `E_OUTPUT_CLOSED`. */
+/** Writing to a closed output throws `E_OUTPUT_CLOSED`. */
 export interface Terminal {
-  /** Results. */
+  /** For results. */
   out(text: string): Promise<void>;
-  /** Errors, warnings and progress. */
+  /** For errors, warnings and progress. */
   err(text: string): Promise<void>;
-  /** Columns of the terminal that shows the results; null for a pipe or a file, where nothing is cut. */
+  /** In characters. Null for a pipe or a file, where nothing is truncated. */
   readonly width: number | null;
-  /** Colours of the results. */
   readonly paint: Paint;
-  /** Whether a person watches the errors as they come. */
   readonly errIsTerminal: boolean;
-  /** Whether there is a person to ask. */
   readonly canAsk: boolean;
-  /** Asks a person; null when there is nobody to ask. Only a plain yes is one. */
+  /** Null if there is no terminal to ask on. Anything but a clear yes is a no. */
   confirm(question: string): Promise<boolean | null>;
 }
 
@@ -45,7 +39,7 @@ interface Sink {
   isTerminal(): boolean;
 }
 
-/** The standard outputs of this process. `NO_COLOR` turns colours off, whatever its value (no-color.org). */
+/** Any non-empty `NO_COLOR` turns colours off (no-color.org). */
 export function processTerminal(environment: (name: string) => string | undefined): Terminal {
   const isTerminal = Deno.stdout.isTerminal();
   const colorless = (environment("NO_COLOR") ?? "") !== "" || environment("TERM") === "dumb";
@@ -60,7 +54,6 @@ export function processTerminal(environment: (name: string) => string | undefine
   };
 }
 
-/** Bytes of an answer that are read: a word. */
 const ANSWER_MAX_BYTES = 64;
 
 function canAsk(): boolean {
@@ -80,7 +73,7 @@ function consoleWidth(): number | null {
     const { columns } = Deno.consoleSize();
     return columns > 0 ? columns : null;
   } catch {
-    // A terminal that does not tell its size.
+    // Some terminals do not report a size.
     return null;
   }
 }
@@ -91,7 +84,7 @@ async function writeAll(sink: Sink, text: string): Promise<void> {
     while (rest.byteLength > 0) rest = rest.subarray(await sink.write(rest));
   } catch (error) {
     if (error instanceof Deno.errors.BrokenPipe) {
-      throw new FleetError("Cannot write: nobody reads the output any more", {
+      throw new FleetError("Cannot write: the output is closed", {
         code: "E_OUTPUT_CLOSED",
         cause: error,
       });
@@ -100,30 +93,25 @@ async function writeAll(sink: Sink, text: string): Promise<void> {
   }
 }
 
-/** When progress is shown. */
-export interface ProgressPace {
-  /** Before the first line, in ms. */
+/** Prints one line to standard error, escaping control characters. */
+export function note(terminal: Terminal, text: string): Promise<void> {
+  return terminal.err(`fleetctl: ${printable(text)}\n`);
+}
+
+interface ProgressPace {
   readonly afterMs: number;
-  /** Between two lines on a terminal, in ms. */
   readonly everyMs: number;
-  /** Between two lines elsewhere, in ms: a log wants few. */
+  /** Used instead of `everyMs` when standard error is not a terminal. */
   readonly everyInLogMs: number;
 }
 
 const PACE: ProgressPace = { afterMs: PROGRESS_AFTER_MS, everyMs: 1_000, everyInLogMs: 10_000 };
 const CLEAR_LINE = "\r\u001b[K";
 
-/** Says how far the work has come: `120 of 400 documents`. */
+/** Reports progress, such as `120 of 400 documents`. */
 export type Report = (detail: string) => void;
 
-/**
- * Runs work and shows on the error output that it goes on, if it takes long.
- *
- * @param terminal Where to show it
- * @param what What is done: `reading devices`
- * @param work The work; it may report how far it has come
- * @param pace When to show it. Default after 2 s
- */
+/** If the work takes long, shows `what` (such as `reading devices`) and the elapsed time on standard error. */
 export async function withProgress<T>(
   terminal: Pick<Terminal, "err" | "errIsTerminal">,
   what: string,
@@ -136,7 +124,7 @@ export async function withProgress<T>(
   let shown: Promise<void> | undefined;
   const show = () => {
     const text = `fleetctl: ${what}${detail === "" ? "" : `, ${detail}`} (${duration(performance.now() - startMs)})`;
-    // Progress that nobody can read must not end the work.
+    // A closed standard error must not fail the work.
     shown = terminal.err(live ? `${CLEAR_LINE}${text}` : `${text}\n`).catch(() => {});
   };
   let timer = setTimeout(function tick() {

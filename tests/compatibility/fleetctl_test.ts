@@ -1,6 +1,6 @@
 /** Scripts that drive `fleetctl` of the earlier release go on working: command lines, exit codes, and JSON. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
-import { parseCommandLine } from "../../fleetctl/command_line.ts";
+import { parseLine } from "../fakes/memory_fleetctl.ts";
 import { Fleet } from "../fleet/fleet.ts";
 import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
 import { testWithRelease } from "./earlier_release.ts";
@@ -32,16 +32,14 @@ artifact push fleet-agent oci://registry.example/fleet/agent:1.4.0 --agent-versi
 artifact inspect oci://registry.example/fleet/agent:1.4.0 --registry-ca-file ca.pem --output json
 `.trim().split("\n");
 
-const parse = (...args: string[]) => parseCommandLine(args, "fleetctl 1.0.0", null);
-
 Deno.test("every command and option of the earlier fleetctl is taken", async () => {
-  for (const line of LINES) assertEquals(parse(...line.split(" ")).kind, "run", line);
+  for (const line of LINES) assertEquals((await parseLine(line)).kind, "run", line);
   const facts = new TextDecoder().decode(await STORED.read("fleetctl.txt"));
   for (const fact of facts.trim().split("\n").map((text) => text.trim())) {
     const [, command = "", option = ""] = /^([^-]*?) ?(--.*)?$/.exec(fact) ?? [];
     const isText = option === "--help" || option === "--version" ||
       ["artifact", "deployment", "release", "task"].includes(fact);
-    if (isText) assertEquals(parse(...command.split(" ").filter(Boolean), option || "--help").kind, "text", fact);
+    if (isText) assertEquals((await parseLine(`${command} ${option || "--help"}`)).kind, "text", fact);
     else {assert(
         LINES.some((line) => line.startsWith(command) && `${line} `.includes(`${option} `)),
         `no line for ${fact}`,

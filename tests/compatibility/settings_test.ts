@@ -4,7 +4,7 @@ import { agentConfig } from "../../agent/config.ts";
 import type { Decoder } from "../../contracts/codec.ts";
 import { decodeProblems } from "../../contracts/decode_problems.ts";
 import { registryAccess } from "../../fleetctl/artifacts/registry_access.ts";
-import { configFileOf, connectionConfig, connectionSettings } from "../../fleetctl/connection/connection_settings.ts";
+import { configFileOf, connectionConfig, connectionSettings } from "../../fleetctl/connection/settings.ts";
 import { operatorConfig } from "../../operator/config.ts";
 import { updaterConfig } from "../../updater/config.ts";
 import { STORED } from "./stored_release.ts";

@@ -5,13 +5,14 @@
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { BusFleet } from "../../fleetctl/connection/open_fleet.ts";
+import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { busFleet } from "../../fleetctl/connection/open_fleet.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { MemoryBroker, type MemoryBus } from "./memory_bus.ts";
 import { deployment, release } from "./operator_samples.ts";
@@ -66,7 +67,7 @@ export function sampleHeartbeat(deviceId: string, changes: Partial<Heartbeat> = 
 export class MemoryFleet {
   readonly bus: MemoryBus;
   readonly store: EmbeddedStore;
-  readonly access: BusFleet;
+  readonly access: FleetAccess;
   readonly #broker: MemoryBroker;
   /** Told of stored documents that cannot be read. */
   onMalformed: EmbeddedStoreOptions["onMalformed"];
@@ -81,7 +82,7 @@ export class MemoryFleet {
       onMalformed: (...args) => this.onMalformed?.(...args),
       newUid: () => `00000000-0000-4000-8000-${String(++uids).padStart(12, "0")}`,
     });
-    this.access = new BusFleet(bus, this.store, () => FLEET_NOW_MS);
+    this.access = busFleet(bus, this.store, () => FLEET_NOW_MS);
   }
 
   /** An empty fleet. */

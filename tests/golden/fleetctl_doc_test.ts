@@ -1,19 +1,24 @@
 /**
- * `docs/fleetctl.md` shows what the program prints: its samples are the golden files, and no option, exit code or code
- * of advice is missing in it.
+ * The fleetctl guide and its reference pages match the program: their samples are the golden files, and they mention
+ * every option, exit code and reason.
  *
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
 import { decodeProblems } from "../../contracts/decode_problems.ts";
-import { connectionConfig } from "../../fleetctl/connection/connection_settings.ts";
-import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
-import { parseCommandLine } from "../../fleetctl/command_line.ts";
-import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
-import { DEPLOYMENT_PHASE_NAMES, TARGET_PHASES, TASK_PHASE_NAMES } from "../../fleetctl/invocation.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
+import { DEPLOYMENT_PHASE_NAMES } from "../../fleetctl/commands/deployment.ts";
+import { RELEASE_PHASE_NAMES } from "../../fleetctl/commands/release.ts";
+import { TASK_PHASE_NAMES } from "../../fleetctl/commands/task_devices.ts";
+import { connectionConfig } from "../../fleetctl/connection/settings.ts";
+import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
+import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
+import { parseLine } from "../fakes/memory_fleetctl.ts";
 
-const DOC = await Deno.readTextFile(new URL("../../docs/fleetctl.md", import.meta.url));
+const PAGES = ["", "/manifests", "/tasks", "/artifacts", "/advice", "/scripting"];
+const DOC = PAGES.map((page) => Deno.readTextFileSync(new URL(`../../docs/fleetctl${page}.md`, import.meta.url))).join(
+  "\n",
+);
 const SAMPLES = new URL("fleetctl/", import.meta.url);
 /** Shown in the tests only: the documentation has a longer one. */
 const NOT_SHOWN = new Set(["describe_device_new.txt"]);
@@ -28,9 +33,10 @@ Deno.test("docs/fleetctl.md shows every sample as the program prints it", async 
   }
 });
 
-Deno.test("docs/fleetctl.md names every command, option, count and exit code", () => {
+Deno.test("docs/fleetctl.md names every command, option, count and exit code", async () => {
   const commands = ["apply", "get", "watch", "describe", "delete", "release pause", "release resume", "release retry"];
   const more = [
+    "device confirm",
     "release devices",
     "deployment devices",
     "task run",
@@ -43,15 +49,15 @@ Deno.test("docs/fleetctl.md names every command, option, count and exit code", (
   ];
   for (const command of [...commands, ...more]) {
     assert(DOC.includes(`fleetctl ${command}`), command);
-    const help = parseCommandLine([...command.split(" "), "--help"], "", null);
+    const help = await parseLine(`${command} --help`);
     assert(help.kind === "text");
     for (const [option] of help.text.matchAll(/--[a-z][a-z-]+/g)) assert(DOC.includes(option) || SHORT[option], option);
   }
-  const root = parseCommandLine(["--help"], "", null);
+  const root = await parseLine("--help");
   assert(root.kind === "text");
   for (const [option] of root.text.matchAll(/--[a-z][a-z-]+/g)) assert(DOC.includes(option) || SHORT[option], option);
   for (const [variable] of root.text.matchAll(/FLEETCTL_[A-Z_]+/g)) assert(DOC.includes(variable), variable);
-  for (const phase of [...TARGET_PHASES, ...DEPLOYMENT_PHASE_NAMES, ...TASK_PHASE_NAMES]) {
+  for (const phase of [...RELEASE_PHASE_NAMES, ...DEPLOYMENT_PHASE_NAMES, ...TASK_PHASE_NAMES]) {
     assert(DOC.includes(`\`${phase}\``), phase);
   }
   for (const [code, meaning] of EXIT_MEANINGS) assert(DOC.includes(`| ${code} | ${meaning} |`), meaning);

@@ -156,7 +156,7 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
       // Connected: what is missing there is the fleet.
       const env = { SSL_CERT_FILE: tls.caFile };
       const { err } = await world.run(["--server", tls.url, "get", "devices"], { permissions, env });
-      return err.includes("buckets are made by fleet-operator") ? null : err;
+      return err.includes("fleet-operator creates the buckets") ? null : err;
     });
   } finally {
     await host.close();

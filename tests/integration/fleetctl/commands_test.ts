@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { RESOURCE_RULES } from "../../../fleet/stores/resource_rules.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../fakes/memory_fleet.ts";
 import { digest } from "../../fakes/operator_samples.ts";
 import { assertGolden } from "../../golden/golden.ts";
@@ -123,12 +123,12 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     '  ~ spec.targetSelector.matchLabels.site: "hall" -> "lab"',
     '  ~ spec.podmanV0.containers[app].image: "registry.example/shop/app:1.4" -> "registry.example/shop/app:1.5"',
     "  targets 2 devices: 1 would get it, 1 would change containers",
-    "  lets 1 device go, which would remove its containers",
+    "  1 device would leave this deployment and remove its containers",
     "device/device-2 configured (dry run)",
     '  ~ metadata.labels.site: "hall" -> "lab"',
     "  release: none (NoRelease)",
     "  deployments: ~web",
-    "nothing was changed; by the groups of Device.spec.groups, applying this would start no upgrade, and change containers on 3 devices",
+    "nothing was changed; applying this would change containers on 3 devices (based on Device.spec.groups)",
     "",
   ]]);
   const wrong = await world.run(["apply", "-f", "-"], { stdin: DEPLOYMENT.replace("image:", "imgae:") });
@@ -149,8 +149,8 @@ fleetctlTest("prints JSON that decodes, and YAML and JSON that can be applied", 
     const list = JSON.parse(out);
     assertEquals(list.kind, `${kind}List`);
     for (const { spec, status } of list.items) {
-      assertEquals(RESOURCE_RULES[kind].spec(spec, "spec"), spec);
-      if (status !== undefined) assertEquals(RESOURCE_RULES[kind].status(status, "status"), status);
+      assertEquals(KINDS[kind].spec(spec, "spec"), spec);
+      if (status !== undefined) assertEquals(KINDS[kind].status(status, "status"), status);
     }
     for (const format of ["json", "yaml"]) {
       const text = (await world.run(["get", plural, "-o", format])).out;
@@ -173,12 +173,12 @@ fleetctlTest("describes, deletes, pauses, resumes and retries", async (world) =>
   await world.run(["apply", "-f", "-"], { stdin: RELEASE });
   const described = await world.run(["describe", "device", "device-2"]);
   assertEquals([described.code, described.err], [0, ""]);
-  assert(described.out.includes("What to do next:\n  RolledBack: 1.1.0 was started"), described.out);
+  assert(described.out.includes("What to do next:\n  RolledBack: The upgrade to 1.1.0 failed"), described.out);
   const release = await world.run(["describe", "release", "agent-1-1"]);
   assert(release.out.includes("State:         New"), release.out);
   const steps: readonly (readonly [string[], string])[] = [
     [["release", "pause", "agent-1-1"], "agentrelease/agent-1-1 paused\n"],
-    [["release", "pause", "agent-1-1"], "agentrelease/agent-1-1 unchanged (it is paused already)\n"],
+    [["release", "pause", "agent-1-1"], "agentrelease/agent-1-1 unchanged (already paused)\n"],
     [["release", "retry", "agent-1-1"], "agentrelease/agent-1-1 retried (revision 1 -> 2)\n"],
     [["release", "resume", "agent-1-1"], "agentrelease/agent-1-1 resumed\n"],
     // What the commands have set stays when the file is applied again.
@@ -250,7 +250,9 @@ fleetctlTest("does not apply what was read before somebody else's change", async
   const late = await world.run(["apply", "-f", "-"], { stdin: read.replace("groups: []", "groups: [edge]") });
   assertEquals([late.code, late.out], [4, ""]);
   assert(
-    late.err.includes("Cannot apply device/device-4: the document was read at generation 1, and the resource is at 2"),
+    late.err.includes(
+      "Cannot apply device/device-4: the document was exported at generation 1, but the resource is now at 2",
+    ),
     late.err,
   );
 });
@@ -285,7 +287,7 @@ fleetctlTest("watches through a restart of the server, until it is interrupted",
   child.kill("SIGINT");
   assertEquals((await child.status).code, 0);
   await reading;
-  assert((await errors).includes("connected again"), await errors);
+  assert((await errors).includes("reconnected"), await errors);
 });
 
 fleetctlTest("ends quietly when nobody reads its output", async (world) => {

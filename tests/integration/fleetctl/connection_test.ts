@@ -43,11 +43,11 @@ fleetctlTest("connects by variables, by options and by a file", async (world) =>
 fleetctlTest("says who was refused, and never the password", async (world) => {
   const wrong = await world.file("wrong-password", "not-the-password\n");
   const cases: readonly (readonly [Record<string, string>, string])[] = [
-    [{ FLEETCTL_PASSWORD_FILE: wrong }, `logged in as ops with the password of ${wrong}`],
-    [{ FLEETCTL_USER: "", FLEETCTL_PASSWORD_FILE: "" }, "logged in without a user"],
+    [{ FLEETCTL_PASSWORD_FILE: wrong }, `tried user ops with the password in ${wrong}`],
+    [{ FLEETCTL_USER: "", FLEETCTL_PASSWORD_FILE: "" }, "no login was given"],
     [
       { FLEETCTL_USER: "", FLEETCTL_PASSWORD_FILE: "", FLEETCTL_TOKEN_FILE: wrong },
-      `logged in with the token of ${wrong}`,
+      `tried the token in ${wrong}`,
     ],
   ];
   for (const [env, expected] of cases) {
@@ -74,8 +74,8 @@ Deno.test("fleetctl: says what to do when nobody answers, soon", async () => {
     const { code, out, err, durationMs } = await world.run(["get", "devices"]);
     assertEquals([code, out], [5, ""]);
     assert(err.startsWith("fleetctl: Cannot connect to NATS at "), err);
-    assert(err.includes(`tried ${url} (from FLEETCTL_SERVERS), at most 15 s`), err);
-    assert(err.includes("is nats-server running there"), err);
+    assert(err.includes(`tried ${url} (from FLEETCTL_SERVERS) with a timeout of 15 s`), err);
+    assert(err.includes("check that nats-server is running there"), err);
     assert(durationMs < 10_000, `${durationMs} ms`);
   } finally {
     await world.close();
@@ -85,7 +85,7 @@ Deno.test("fleetctl: says what to do when nobody answers, soon", async () => {
 fleetctlTest("says that the operator has never run where there are no buckets", async (world) => {
   const { code, out, err } = await world.run(["get", "devices"]);
   assertEquals([code, out], [5, ""]);
-  assert(err.includes("buckets are made by fleet-operator"), err);
+  assert(err.includes("fleet-operator creates the buckets"), err);
 }, { buckets: false });
 
 fleetctlTest("shows that it waits for a server that does not answer, and gives up in time", async (world) => {
@@ -131,10 +131,10 @@ fleetctlTest("trusts an authority of its own when it is named, and says how when
     const env = { FLEETCTL_SERVERS: `tls://localhost:${server.port}`, FLEETCTL_USER: "", FLEETCTL_PASSWORD_FILE: "" };
     const unknown = await world.run(["get", "devices"], { env });
     assertEquals(unknown.code, 5);
-    assert(unknown.err.includes("name it with --ca-file"), unknown.err);
+    assert(unknown.err.includes("pass it with --ca-file"), unknown.err);
     const trusted = await world.run(["--ca-file", caFile, "get", "devices"], { env });
     // Connected: what is missing now is the fleet.
-    assert(trusted.err.includes("buckets are made by fleet-operator"), trusted.err);
+    assert(trusted.err.includes("fleet-operator creates the buckets"), trusted.err);
   } finally {
     await server.stop();
   }

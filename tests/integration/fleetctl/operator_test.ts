@@ -61,14 +61,14 @@ fleetctlTest("previews exactly what the operator then does, and lists who is beh
     assert(release.includes("State:         Stuck"), release);
     assert(/quarantined +1\n/.test(release) && release.includes("fleet-updater repair"), release);
     const device = (await world.run(["describe", "device", "bad"])).out;
-    assert(device.includes("rolling-back") && device.includes("RolledBack: 1.1.0 was started"), device);
+    assert(device.includes("rolling-back") && device.includes("RolledBack: The upgrade to 1.1.0 failed"), device);
     const broken = (await world.run(["describe", "device", "broken"])).out;
     assert(
-      broken.includes("rollback-failed") && broken.includes("on the device, as root: fleet-updater repair"),
+      broken.includes("rollback-failed") && broken.includes("lift the quarantine: fleet-updater repair"),
       broken,
     );
     const arm = (await world.run(["describe", "device", "arm"])).out;
-    assert(arm.includes("NoArtifact: Release agent-1-1 has no artifact for aarch64 in the form script"), arm);
+    assert(arm.includes("NoArtifact: Release agent-1-1 has no artifact for aarch64, build type script"), arm);
   });
 });
 
@@ -83,7 +83,7 @@ fleetctlTest("retries what failed, and only there", async (world) => {
     good = true;
     const retry = await world.run(["release", "retry", "agent-1-1"]);
     assertEquals([retry.code, retry.out], [0, "agentrelease/agent-1-1 retried (revision 1 -> 2)\n"]);
-    assert(retry.err.includes("it failed on 1 device, which will try it again"), retry.err);
+    assert(retry.err.includes("1 device will try again"), retry.err);
     await fleet.untilRelease("agent-1-1", { targets: 2, current: 2, failed: 0 });
     assertEquals([bad.executed.length, fine.executed.length], [2, 1]);
     const table = (await world.run(["get", "releases"])).out;

@@ -1,13 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { targetsOfRun } from "../../../fleetctl/commands/task_devices_command.ts";
-import { BusFleet } from "../../../fleetctl/connection/open_fleet.ts";
-import type { TaskPhaseName } from "../../../fleetctl/invocation.ts";
+import { targetsOfRun } from "../../../fleetctl/commands/task_devices.ts";
+import { busFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../fakes/scripted_system.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "../operator/nats_world.ts";
 import { TaskWorld } from "../operator/task_world.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
 
 /** A run, how it ends, and who is then in which list. */
 interface Story {
@@ -21,7 +20,7 @@ interface Story {
   readonly end: Partial<TaskRunStatus>;
   /** Devices that succeed after the end, once they have accepted their attempt. */
   readonly late?: readonly string[];
-  readonly lists: Partial<Record<TaskPhaseName, string>>;
+  readonly lists: Partial<Record<string, string>>;
 }
 
 const STORIES: readonly Story[] = [
@@ -106,15 +105,14 @@ for (const story of STORIES) {
       await world.operator();
       const uid = await tell(tasks, story);
       const run = await world.store.get("TaskRun", "upgrade");
-      const { found, plan } = await new BusFleet(world.bus, world.store).task(uid);
+      const { found, plan } = await busFleet(world.bus, world.store, Date.now).task(uid);
       assert(run?.status !== undefined && plan !== null);
-      const list = (phase: TaskPhaseName) =>
-        targetsOfRun(run, plan, found, [], { phase, selector: {} }).map(({ deviceId }) => deviceId);
+      const list = (phase: string) => targetsOfRun(run, plan, found, phase).map(({ deviceId }) => deviceId);
       for (const count of ["targets", "canaries", "released", "succeeded", "failed"] as const) {
         assertEquals(list(count).length, run.status[count], `${count}: ${list(count)}`);
       }
       for (const [phase, wanted] of Object.entries(story.lists)) {
-        assertEquals(list(phase as TaskPhaseName).sort().join(), wanted, phase);
+        assertEquals(list(phase as string).sort().join(), wanted, phase);
       }
     } finally {
       await tasks.close();

@@ -33,13 +33,17 @@ fleetctlTest(
 
         // Nobody can be asked where the standard input is no terminal.
         const refused = await world.run(RUN);
-        assert(refused.code === 2 && refused.err.includes("say --yes"), refused.err);
+        assert(refused.code === 2 && refused.err.includes("pass --yes"), refused.err);
         assertEquals(await fleet.store.list("TaskRun"), []);
         const metadata = { name: "from-a-file" };
         const spec = { allowedGroups: ["edge"], targetSelector: {}, deadlineSeconds: 3_600, systemUpgradeV1: {} };
         const file = JSON.stringify({ apiVersion: "fleet.nationtech.io/v1alpha1", kind: "TaskRun", metadata, spec });
         const unasked = await world.run(["apply", "-f", "-"], { stdin: file });
-        assert(unasked.code === 2 && unasked.err.includes("a run on 3 devices: say --yes"), unasked.err);
+        assert(
+          unasked.code === 2 &&
+            unasked.err.includes("a task on 3 devices without confirmation: use a terminal, or pass --yes"),
+          unasked.err,
+        );
         assert(unasked.out.startsWith("taskrun/from-a-file\n  targets 3 devices: c1, d1, d2\n"), unasked.out);
         assertEquals(await fleet.store.list("TaskRun"), []);
         const ran = await world.run([...RUN, "--yes"]);

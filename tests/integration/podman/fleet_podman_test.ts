@@ -111,7 +111,7 @@ Deno.test({
         // What ran before runs on while its successor cannot be had.
         assertEquals(await running(), "foreign running,web.app running");
         const told = await fleetctl("describe", "device", DEVICE_ID);
-        assertStringIncludes(told, "DeploymentFailed: It cannot run web (app) as it is, and tries again by itself");
+        assertStringIncludes(told, "DeploymentFailed: The device cannot run web (app) and keeps retrying");
         await fleetctl("delete", "deployment", "web");
         await waitUntil("its end", async () => await running() === "foreign running", 60_000);
         assertEquals(await operator.end("SIGTERM"), 0);

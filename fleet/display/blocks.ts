@@ -1,0 +1,68 @@
+/**
+ * Tables and descriptions as data, independent of where they are shown. The text may come from a device and is not
+ * escaped: that is the renderer's job.
+ *
+ * @module
+ */
+
+/** What a colour means. The renderer picks the colour. */
+export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
+
+export interface Cell {
+  readonly text: string;
+  readonly tone?: Tone | undefined;
+}
+
+/** For `undefined`, a table shows a dash and a list of fields omits the line. */
+export type CellValue = Cell | string | undefined;
+
+export interface Column<Row> {
+  /** In upper case. */
+  readonly title: string;
+  readonly cell: (row: Row) => CellValue;
+  readonly align?: "right";
+  /** Whether it may be truncated to fit the screen. Never set for names or numbers. */
+  readonly cuttable?: boolean;
+}
+
+export type Field = readonly [name: string, value: CellValue];
+
+/** A number of devices, under the name that `--phase` takes. */
+export type Count = readonly [phase: string, count: number, tone?: Tone];
+
+/** One part of a description. An empty block is not shown, nor is a section that has only empty blocks. */
+export type Block =
+  | { readonly fields: readonly Field[] }
+  | { readonly columns: readonly Column<readonly CellValue[]>[]; readonly rows: readonly (readonly CellValue[])[] }
+  | { readonly counts: readonly Count[] }
+  | { readonly lines: readonly string[] }
+  | { readonly title: string; readonly hint?: string; readonly blocks: readonly Block[] };
+
+/** A problem, and how to fix it. */
+export interface Advice {
+  /** PascalCase and stable: scripts match on it. */
+  readonly code: string;
+  readonly problem: string;
+  /** In order. */
+  readonly steps: readonly string[];
+}
+
+export function toned(text: string | undefined, tone: Tone | undefined): Cell | undefined {
+  return text === undefined ? undefined : { text, tone };
+}
+
+export function section(title: string, ...blocks: Block[]): Block {
+  return { title, blocks };
+}
+
+export function tableBlock<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): Block {
+  return {
+    columns: columns.map((column, index) => ({ ...column, cell: (cells) => cells[index] })),
+    rows: rows.map((row) => columns.map(({ cell }) => cell(row))),
+  };
+}
+
+/** A column of numbers, in which everything but zero gets the tone. */
+export function numberColumn<Row>(title: string, value: (row: Row) => number | undefined, tone?: Tone): Column<Row> {
+  return { title, align: "right", cell: (row) => toned(value(row)?.toString(), value(row) === 0 ? undefined : tone) };
+}

@@ -1,0 +1,228 @@
+/**
+ * The `AgentRelease` kind.
+ *
+ * @module
+ */
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  agentReleaseSpec,
+  type AgentReleaseStatus,
+  agentReleaseStatus,
+  artifactProblems,
+  type ReleaseArtifact,
+} from "../../contracts/agent_release.ts";
+import { resourceName } from "../../contracts/formats.ts";
+import {
+  type Advice,
+  type Cell,
+  type Column,
+  type Count,
+  type Field,
+  numberColumn,
+  section,
+  tableBlock,
+  toned,
+} from "../display/blocks.ts";
+import { byteSize, counted, joined, kebab } from "../display/format.ts";
+import {
+  ageColumn,
+  BREAK_TIE_STEP,
+  checkPlacementStep,
+  conditionsSection,
+  countsSection,
+  type Description,
+  type KindDefinition,
+  metadataFields,
+  NAME_COLUMN,
+  NO_STATUS_ADVICE,
+  NOT_ACCEPTED_ADVICE,
+  placementFields,
+  placementWarnings,
+} from "./kind.ts";
+
+export const RELEASE_KIND: KindDefinition<AgentRelease> = {
+  name: resourceName,
+  spec: agentReleaseSpec,
+  status: agentReleaseStatus,
+
+  example: `metadata: {name: agent-1-5}
+spec:
+  version: 1.5.0
+  artifacts:                                  # 'fleetctl artifact inspect URL' prints these
+    - {arch: x86_64, form: compiled, url: "https://…", sha256: "…", maxBytes: 104857600}
+  allowedGroups: [production]                 # at least one
+  targetSelector: {matchLabels: {site: lab}}  # {} selects all devices in those groups`,
+  commandFields: (stored) => ({ revision: stored?.revision ?? 1, paused: stored?.paused ?? false }),
+  specProblems: ({ artifacts }, path) => artifactProblems(artifacts, `${path}.artifacts`),
+  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings(spec, stored)],
+
+  singular: "release",
+  plural: "releases",
+  aliases: ["rel"],
+  summary: "an agent version, and the devices that should run it",
+  emptyHint: "see 'fleetctl apply --help' for an example",
+
+  columns: (nowMs) => [
+    NAME_COLUMN,
+    { title: "VERSION", cell: ({ spec }) => spec.version },
+    numberColumn("REV", ({ spec }) => spec.revision),
+    numberColumn("PRIORITY", ({ spec }) => spec.priority),
+    { title: "STATE", cell: stateCell },
+    { title: "CURRENT", align: "right", cell: ({ status }) => status && `${status.current}/${status.targets}` },
+    numberColumn("UPGRADING", ({ status }) => status?.upgrading),
+    { title: "PROBLEMS", cuttable: true, cell: ({ status }) => toned(status && problemText(status), "bad") },
+    ageColumn(nowMs),
+  ],
+  describe,
+};
+
+function revisionWarnings({ revision }: AgentReleaseSpec, stored: AgentReleaseSpec | undefined): string[] {
+  if (stored === undefined || revision >= stored.revision) return [];
+  return [
+    `spec.revision goes back from ${stored.revision} to ${revision}, so devices that failed at that revision will not ` +
+    "retry; omit the field to keep the value set by 'fleetctl release retry'",
+  ];
+}
+
+const STATE_TONES = {
+  New: "faint",
+  NotAccepted: "bad",
+  Conflict: "bad",
+  NoTargets: "faint",
+  Complete: "good",
+  Paused: "busy",
+  Upgrading: "busy",
+  Waiting: "busy",
+  Stuck: "bad",
+} as const;
+
+export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE_TONES {
+  if (status === undefined) return "New";
+  const condition = (type: string) => status.conditions?.find((known) => known.type === type);
+  if (condition("Accepted")?.status === "False") return "NotAccepted";
+  if (condition("Conflict")?.status === "True") return "Conflict";
+  if (status.targets === 0) return "NoTargets";
+  if (status.current === status.targets) return "Complete";
+  if (spec.paused) return "Paused";
+  if (status.upgrading > 0) return "Upgrading";
+  return pendingCount(status) > 0 ? "Waiting" : "Stuck";
+}
+
+function stateCell(release: AgentRelease): Cell {
+  const state = releaseState(release);
+  return { text: state, tone: STATE_TONES[state] };
+}
+
+/** The counts that need someone's attention. */
+const PROBLEMS = ["failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
+
+/** Targets that have not started their attempt. The status does not store this count. */
+export function pendingCount(status: AgentReleaseStatus): number {
+  const problems = PROBLEMS.reduce((sum, name) => sum + status[name], 0);
+  return Math.max(0, status.targets - status.current - status.upgrading - problems);
+}
+
+/** `1 failed, 2 rolled-back` */
+export function problemText(status: AgentReleaseStatus): string | undefined {
+  return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
+}
+
+const ARTIFACT_COLUMNS: readonly Column<ReleaseArtifact>[] = [
+  { title: "ARCH", cell: ({ arch }) => arch },
+  { title: "BUILD", cell: ({ form }) => form },
+  { title: "MAX SIZE", align: "right", cell: ({ maxBytes }) => byteSize(maxBytes) },
+  { title: "SHA-256", cell: ({ sha256 }) => sha256 },
+  { title: "URL", cell: ({ url }) => url },
+];
+
+function describe(release: AgentRelease, nowMs: number): Description {
+  const { metadata, spec, status } = release;
+  const fields: Field[] = [
+    ...metadataFields(metadata, nowMs),
+    ["Version", spec.version],
+    ["Revision", String(spec.revision)],
+    ["Priority", String(spec.priority)],
+    ...placementFields(spec),
+    ["State", stateCell(release)],
+    ["Paused", spec.paused ? toned("yes", "busy") : "no"],
+    ["Last error", toned(status?.lastError, "bad")],
+  ];
+  const counts: Count[] = status === undefined ? [] : [
+    ["targets", status.targets],
+    ["current", status.current, "good"],
+    ["upgrading", status.upgrading, "busy"],
+    ["pending", pendingCount(status), "busy"],
+    ...PROBLEMS.map((name): Count => [kebab(name), status[name], "bad"]),
+  ];
+  return {
+    data: { release, state: releaseState(release) },
+    blocks: [
+      { fields },
+      section("Artifacts", tableBlock(spec.artifacts, ARTIFACT_COLUMNS)),
+      countsSection(`fleetctl release devices ${metadata.name}`, counts),
+      conditionsSection(status?.conditions, nowMs),
+    ],
+    advice: releaseAdvice(release),
+  };
+}
+
+export function releaseAdvice(release: AgentRelease): Advice[] {
+  const { metadata: { name }, spec, status } = release;
+  if (status === undefined) return [NO_STATUS_ADVICE];
+  const advice = [...placementAdvice(release), ...failureAdvice(name, status)];
+  if (spec.paused && status.current !== status.targets) {
+    advice.push({
+      code: "Paused",
+      problem: "The release is paused: running upgrades finish, but no new ones start",
+      steps: [`resume it: fleetctl release resume ${name}`],
+    });
+  }
+  return advice;
+}
+
+function placementAdvice(release: AgentRelease): Advice[] {
+  switch (releaseState(release)) {
+    case "NotAccepted":
+      return [NOT_ACCEPTED_ADVICE];
+    case "Conflict":
+      return [{
+        code: "Conflict",
+        problem: `Another release also has priority ${release.spec.priority}; devices that match both get neither`,
+        steps: ["find the other release: fleetctl get releases", BREAK_TIE_STEP],
+      }];
+    case "NoTargets":
+      return [{
+        code: "NoTargets",
+        problem: "No device matches its groups and labels, or a higher-priority release has all that do",
+        steps: [checkPlacementStep(release.spec)],
+      }];
+    default:
+      return [];
+  }
+}
+
+function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
+  const advise = (count: (typeof PROBLEMS)[number], code: string, what: string, steps: string[]): Advice[] =>
+    status[count] === 0 ? [] : [{
+      code,
+      problem: `${counted(status[count], "device")} ${what}`,
+      steps: [`list them: fleetctl release devices ${name} --phase ${kebab(count)}`, ...steps],
+    }];
+  const fixAndRetry = [
+    "find the cause: fleetctl describe device NAME",
+    `fix it, then release a new version or retry this one: fleetctl release retry ${name}`,
+  ];
+  return [
+    ...advise("quarantined", "Quarantined", "could not restore the previous agent and must be repaired locally", [
+      `stop the rollout: fleetctl release pause ${name}`,
+      "on each device, as root: fleet-updater repair",
+    ]),
+    ...advise("lost", "Lost", "stopped reporting during the upgrade", [
+      "restore power and network; the updater recovers automatically at boot",
+    ]),
+    ...advise("rolledBack", "RolledBack", "started this version and rolled back to the previous agent", fixAndRetry),
+    ...advise("failed", "Failed", "rejected or could not prepare the upgrade; the old agent kept running", fixAndRetry),
+    ...advise("ineligible", "Ineligible", "cannot install it: no matching artifact, or no updater to fetch it", []),
+  ];
+}

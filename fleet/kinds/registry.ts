@@ -1,0 +1,37 @@
+/**
+ * The registry of resource kinds. To add a kind, write its definition in this folder and list it here. The store then
+ * accepts it, and `fleetctl get`, `watch`, `describe`, `apply` and `delete` work on it.
+ *
+ * @module
+ */
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import type { ResourceOf } from "../stores/port.ts";
+import { RELEASE_KIND } from "./agent_release.ts";
+import { DEVICE_KIND } from "./device.ts";
+import { DEPLOYMENT_KIND } from "./fleet_deployment.ts";
+import type { KindDefinition } from "./kind.ts";
+import { TASK_KIND } from "./task_run.ts";
+
+export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
+  Device: DEVICE_KIND,
+  AgentRelease: RELEASE_KIND,
+  FleetDeployment: DEPLOYMENT_KIND,
+  TaskRun: TASK_KIND,
+};
+
+/** Every lower-case word that selects a kind on the command line. */
+export function namesOfKind(kind: ResourceKind): string[] {
+  const { singular, plural, aliases } = KINDS[kind];
+  return [...new Set([plural, singular, `${kind.toLowerCase()}s`, kind.toLowerCase(), ...aliases])];
+}
+
+/** `devices, releases, deployments or tasks` */
+export function kindsText(number: "singular" | "plural"): string {
+  const words = RESOURCE_KINDS.map((kind) => KINDS[kind][number]);
+  return `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`;
+}
+
+/** `agentrelease/NAME` */
+export function qualifiedName(kind: ResourceKind, name: string): string {
+  return `${kind.toLowerCase()}/${name}`;
+}

@@ -1,0 +1,143 @@
+/**
+ * `fleetctl apply`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../contracts/limits.ts";
+import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { counted, joined, withDetail } from "../../fleet/display/format.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "./changes/confirm.ts";
+import type { ApplyResult } from "./changes/plan.ts";
+import { previewApply, renderPreview } from "./changes/preview.ts";
+import { newBinaries, refuseRebuiltVersions } from "./changes/rebuilt_version.ts";
+import { applyInput } from "./changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
+import { indented } from "../render/description.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { collect, outputOption, type OutputOptions } from "./arguments.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
+
+const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
+
+const HELP = `
+Examples:
+  fleetctl apply -f release.yaml --dry-run
+  fleetctl apply -f devices.yaml -f release.yaml
+  fleetctl apply -f fleet/    all .yaml, .yml and .json files in the folder
+  fleetctl get device device-1 -o yaml | sed 's/staging/production/' | fleetctl apply -f -
+
+All documents are validated before any is applied. A document replaces the whole spec, except that revision,
+paused and confirmedAt keep their stored values if omitted. So does metadata.labels. Only new tasks need
+confirmation; everything else takes effect immediately, so preview it with --dry-run.
+
+Example manifests:
+${indented(EXAMPLES.join("\n---\n"))}`;
+
+type ApplyOptions = ChangeOptions & OutputOptions;
+
+export function addApply(root: Command, runner: CommandRunner): void {
+  const apply = root.command("apply").description("create or update resources from files")
+    .option("-f, --file <file>", "YAML or JSON file, folder, or - for standard input; repeatable", collect);
+  addChangeOptions(apply).addOption(outputOption(["table", "json"]))
+    .addHelpText("after", HELP)
+    .action(async ({ file: files = [], ...options }: ApplyOptions & { file?: string[] }) => {
+      if (files.length === 0) apply.error("missing manifest: use -f FILE, or -f - for standard input");
+      if (files.filter((file) => file === "-").length > 1) apply.error("-f - can be given only once");
+      // Before connecting, so that a typo is reported without a server.
+      const inputs = await runner.interruptible(() => readManifests(files, runner.world));
+      await runner.connected(applyCommand, { ...options, inputs });
+    });
+}
+
+/** @throws {FleetError} `E_MANIFEST`, after printing the problems */
+export async function readManifests(
+  names: readonly string[],
+  world: Pick<FleetctlWorld, "listInputs" | "readInput" | "terminal">,
+): Promise<ManifestInput[]> {
+  const files = await Promise.all(names.map(async (name) => await world.listInputs?.(name) ?? [name]));
+  const manifests = [];
+  for (const file of files.flat()) manifests.push(readManifest(file, await world.readInput(file)));
+  const inputs = manifests.flatMap(({ inputs }) => inputs);
+  const problems = [...manifests.flatMap(({ problems }) => problems), ...repeatedInputs(inputs)];
+  if (problems.length === 0) return inputs.map(({ input }) => input);
+  await world.terminal.err(renderProblems(problems));
+  const message = `Cannot apply: ${counted(problems.length, "problem")}, nothing was applied`;
+  throw new FleetError(message, { code: "E_MANIFEST", failureClass: "policy" });
+}
+
+export function renderProblems(problems: readonly PlacedProblem[]): string {
+  const lines = problems.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ file, line, document, subject, message, hint }) => {
+    const where = document === undefined ? "" : `${withDetail(`document ${document}`, subject)}: `;
+    return `${joined([file, line?.toString()], ":")}: ${where}${joined([message, hint], "; ")}`;
+  });
+  if (problems.length > lines.length) lines.push(`and ${problems.length - lines.length} more`);
+  return lines.map((line) => `${printable(line)}\n`).join("");
+}
+
+type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] };
+
+/** @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks} */
+export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
+  if (request.dryRun) await printPreview(request, context);
+  else {
+    await checkVersions(request, context);
+    await confirmNewTasks(request, context);
+    await applyAll(request, context);
+  }
+  return EXIT.ok;
+}
+
+async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
+  const { terminal } = context;
+  const { results, impact, tasks } = previewApply(inputs, await readFleet(RESOURCE_KINDS, context));
+  if (output === "json") await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks } }));
+  else await terminal.out(renderPreview(results, impact, terminal.paint, tasks));
+  for (const result of results) await printWarnings(result, terminal);
+}
+
+async function checkVersions({ inputs }: ApplyRequest, { fleet: { store }, terminal }: CommandContext): Promise<void> {
+  if (!inputs.some(({ kind }) => kind === "AgentRelease")) return;
+  const releases = await store.list("AgentRelease");
+  const changed = newBinaries(inputs, releases);
+  if (changed.length === 0) return;
+  refuseRebuiltVersions(changed, releases, await withProgress(terminal, "reading devices", () => store.list("Device")));
+}
+
+async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {
+  if (!request.inputs.some(({ kind }) => kind === "TaskRun")) return;
+  // Devices in the same manifests count with their new groups and labels.
+  const inputs = request.inputs.filter(({ kind }) => kind === "Device" || kind === "TaskRun");
+  const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context));
+  await confirmTasks(tasks, request, context.terminal);
+}
+
+async function applyAll({ inputs, output }: ApplyRequest, { fleet, terminal }: CommandContext): Promise<void> {
+  const results: ApplyResult[] = [];
+  const progress = () => `${results.length} of ${inputs.length} documents`;
+  try {
+    await withProgress(terminal, "applying", async (report) => {
+      for (const input of inputs) {
+        const result = await applyInput(fleet.store, input);
+        results.push(result);
+        report(progress());
+        if (output === "table") await terminal.out(`${qualifiedName(result.kind, result.name)} ${result.action}\n`);
+        await printWarnings(result, terminal);
+      }
+    });
+  } finally {
+    if (output === "json") await terminal.out(printableJson({ dryRun: false, results }));
+    if (results.length > 0 && results.length < inputs.length) {
+      await note(terminal, `${progress()} were applied before the error; run the same command again to continue`);
+    }
+  }
+}
+
+async function printWarnings({ kind, name, warnings }: ApplyResult, terminal: Terminal): Promise<void> {
+  for (const warning of warnings) await note(terminal, `warning: ${qualifiedName(kind, name)}: ${warning}`);
+}

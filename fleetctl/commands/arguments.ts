@@ -1,0 +1,145 @@
+/**
+ * Arguments and options that several commands share. An invalid value ends parsing with a usage error.
+ *
+ * @module
+ */
+import { Argument, type Command, InvalidArgumentError, Option } from "commander";
+import { isFleetError } from "../../contracts/errors.ts";
+import { labels } from "../../contracts/formats.ts";
+import { COMMAND_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { kebab } from "../../fleet/display/format.ts";
+import type { Labels } from "../../fleet/kinds/kind.ts";
+import { KINDS, kindsText, namesOfKind } from "../../fleet/kinds/registry.ts";
+import { nearestName } from "../manifest/nearest_name.ts";
+import { OUTPUT_FORMATS, type OutputFormat } from "../render/output.ts";
+
+export interface Target<K extends ResourceKind = ResourceKind> {
+  readonly kind: K;
+  readonly names: readonly string[];
+}
+
+export interface OutputOptions {
+  readonly output: OutputFormat;
+}
+
+export interface ListOptions extends OutputOptions {
+  readonly selector: Labels;
+}
+
+/** The options of {@link addDevicesCommand}. */
+export interface DevicesOptions extends ListOptions {
+  readonly name: string;
+  readonly phase: string;
+}
+
+export function outputOption(formats: readonly OutputFormat[] = OUTPUT_FORMATS): Option {
+  return new Option("-o, --output <format>", "output format").choices(formats).default("table");
+}
+
+export function selectorOption(): Option {
+  return new Option("-l, --selector <label=value>", "filter by label; repeatable, and all must match")
+    .default({}, "no filter").argParser(parseSelector);
+}
+
+export function kindArgument(): Argument {
+  return new Argument("<kind>", `${kindsText("plural")}; KIND/NAME also works`);
+}
+
+/** Adds `devices NAME --phase PHASE`, which lists the devices behind one of a resource's counts. */
+export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: readonly string[]): Command {
+  const { singular } = KINDS[kind];
+  return parent.command("devices").description(`list a ${singular}'s devices and their progress`)
+    .argument("<name>", `${singular} name`, (name) => checkedName(parent, kind, name))
+    .option("--phase <phase>", `one of ${phases.join(", ")}`, (value) => parsePhase(value, phases), "targets")
+    .addOption(selectorOption()).addOption(outputOption());
+}
+
+/** The parser of a repeatable option. */
+export function collect(value: string, previous: readonly string[] = []): string[] {
+  return [...previous, value];
+}
+
+export function parseTimeout(value: string): number {
+  const seconds = Number(value);
+  if (/^\d+$/.test(value) && seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
+  throw new InvalidArgumentError(`Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`);
+}
+
+const UNITS_S: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };
+
+/** Parses `90m`, `6h`, `2d` or plain seconds; null for anything else. */
+export function parseSpanSeconds(text: string): number | null {
+  const [, digits, unit = ""] = /^(\d{1,9})([smhd]?)$/.exec(text) ?? [];
+  return digits === undefined ? null : Number(digits) * (UNITS_S[unit] ?? 1);
+}
+
+function parsePhase(value: string, phases: readonly string[]): string {
+  // A status spells the same counts in camelCase.
+  if (phases.includes(kebab(value))) return kebab(value);
+  throw new InvalidArgumentError(`Expected one of ${phases.join(", ")}${suggestion(value, phases) || "."}`);
+}
+
+function parseSelector(text: string, previous: Labels): Labels {
+  const selector = new Map(Object.entries(previous));
+  for (const pair of text.split(",")) {
+    const at = pair.indexOf("=");
+    if (at < 1) throw new InvalidArgumentError("Expected label=value.");
+    const [label, value] = [pair.slice(0, at), pair.slice(at + 1)];
+    if ((selector.get(label) ?? value) !== value) throw new InvalidArgumentError(`Label ${label} has two values.`);
+    selector.set(label, value);
+  }
+  try {
+    return labels(Object.fromEntries(selector), "--selector");
+  } catch (error) {
+    throw isFleetError(error, "E_DECODE") ? new InvalidArgumentError(error.message) : error;
+  }
+}
+
+/** Parses `KIND [NAME...]` or `KIND/NAME...`. */
+export function targetOf(command: Command, first: string, rest: readonly string[]): Target {
+  const kind = kindOf(command, first);
+  const names = !first.includes("/") ? rest : [first, ...rest].map((text) => {
+    if (!text.includes("/")) command.error(`${JSON.stringify(text)} must be KIND/NAME, like the first argument`);
+    if (kindOf(command, text) !== kind) command.error("all names must be of one kind");
+    return text.slice(text.indexOf("/") + 1);
+  });
+  return { kind, names: names.map((name) => checkedName(command, kind, name)) };
+}
+
+/** Like {@link targetOf}, but requires a name. */
+export function namedTargetOf(command: Command, first: string, rest: readonly string[]): Target {
+  const target = targetOf(command, first, rest);
+  const { singular, plural } = KINDS[target.kind];
+  if (target.names.length === 0) command.error(`missing ${singular} name; 'fleetctl get ${plural}' lists them`);
+  return target;
+}
+
+function kindOf(command: Command, text: string): ResourceKind {
+  const [word = ""] = text.split("/");
+  const kind = RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(word.toLowerCase()));
+  if (kind !== undefined) return kind;
+  const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind));
+  command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
+}
+
+/** A name that no resource could have is a usage error rather than "not found". */
+export function checkedName(command: Command, kind: ResourceKind, name: string): string {
+  return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)));
+}
+
+/** Turns a decoder's error into a usage error. */
+export function checked<T>(command: Command, decode: () => T, reword = (message: string) => message): T {
+  try {
+    return decode();
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    command.error(reword(error.message));
+  }
+}
+
+/** `; did you mean X?`, or nothing if no name is close. */
+export function suggestion(given: string, known: readonly string[]): string {
+  const nearest = nearestName(given, known);
+  return nearest === undefined ? "" : `; did you mean ${nearest}?`;
+}

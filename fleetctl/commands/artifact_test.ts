@@ -1,0 +1,53 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { PUSH_FILES_MAX } from "../../contracts/limits.ts";
+import { parseLine } from "../../tests/fakes/memory_fleetctl.ts";
+
+const REFERENCE = "oci://registry.example/fleet/agent:1.5.0";
+
+async function usageOf(line: string): Promise<string> {
+  const parsed = await parseLine(line);
+  return parsed.kind === "usage" ? parsed.text : parsed.kind;
+}
+
+Deno.test("artifact push accepts files, then the reference", async () => {
+  const options = "--arch aarch64 --arch aarch64 --force --registry-user ci --registry-password-file p -o json";
+  assertEquals((await parseLine(`artifact push a b ${REFERENCE} --agent-version 1.5.0 ${options}`)).kind, "run");
+});
+
+Deno.test("artifact push: wrong lines say what is wanted", async () => {
+  assertStringIncludes(await usageOf(`artifact push a ${REFERENCE}`), "--agent-version");
+  assertStringIncludes(await usageOf("artifact push a b --agent-version 1"), "the last argument must be oci://");
+  assertStringIncludes(
+    await usageOf(`artifact push a ${REFERENCE} --agent-version 1 --arch arm`),
+    "Expected one of x86_64, aarch64",
+  );
+  assertStringIncludes(
+    await usageOf(`artifact push a ${REFERENCE} --agent-version 1 --registry-password x`),
+    "unknown option",
+  );
+  for (const extra of [-1, 0, 1]) {
+    const files = "f ".repeat(PUSH_FILES_MAX + extra);
+    const text = await usageOf(`artifact push ${files}${REFERENCE} --agent-version 1.5.0`);
+    assertEquals(text === "run", extra <= 0, text);
+  }
+  assertStringIncludes(await usageOf(`artifact push ${REFERENCE} --agent-version 1.5.0`), "but got 0");
+});
+
+Deno.test("artifact inspect: a reference or a URL, and no login", async () => {
+  for (const reference of [REFERENCE, "https://artifacts.example/agent"]) {
+    const parsed = await parseLine(`artifact inspect ${reference}`);
+    assertEquals(parsed.kind, "run");
+  }
+  assertStringIncludes(
+    await usageOf("artifact inspect http://artifacts.example/agent"),
+    "must start with oci:// or https://",
+  );
+  assertStringIncludes(await usageOf(`artifact inspect ${REFERENCE} --registry-user ci`), "unknown option");
+});
+
+Deno.test("the help of each command has examples", async () => {
+  for (const command of ["artifact", "artifact push", "artifact inspect"]) {
+    const parsed = await parseLine(`${command} --help`);
+    assertStringIncludes(parsed.kind === "text" ? parsed.text : "", "Examples:");
+  }
+});

@@ -1,0 +1,60 @@
+/**
+ * Decides what applying a document does to the stored resource.
+ *
+ * @module
+ */
+import { FleetError } from "../../../contracts/errors.ts";
+import type { ResourceKind, StoredMetadata } from "../../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import type { ResourceInput, ResourceOf } from "../../../fleet/stores/port.ts";
+import type { ManifestInput } from "../../manifest/decode_manifest.ts";
+import { type FieldChange, fieldChanges } from "./field_changes.ts";
+
+/** What applying a document did, or would do. `apply -o json` prints it. */
+export interface ApplyResult {
+  readonly kind: ResourceKind;
+  readonly name: string;
+  readonly action: "created" | "configured" | "unchanged";
+  readonly changes: readonly FieldChange[];
+  readonly warnings: readonly string[];
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the document is out of date, or changes an immutable spec */
+export function planApply<K extends ResourceKind>(
+  input: ManifestInput & { readonly kind: K },
+  stored: ResourceOf[K] | null,
+): { readonly wanted: ResourceInput<K>; readonly result: ApplyResult } {
+  const { name } = input;
+  const kind: K = input.kind;
+  const { forcedLabels, commandFields, immutable, applyWarnings } = KINDS[kind];
+  // A document of a deleted resource creates it again, which is how a backup is restored.
+  const outdated = stored === null ? undefined : whyOutdated(input, stored.metadata);
+  if (outdated !== undefined) throw conflictError("apply", kind, name, outdated);
+  const labels = { ...(input.labels ?? stored?.metadata.labels), ...forcedLabels?.(name) };
+  const kept = Object.entries(commandFields?.(stored?.spec) ?? {}).filter(([field]) => !(field in input.spec));
+  const spec = { ...input.spec, ...Object.fromEntries(kept) } as ResourceOf[K]["spec"];
+  const specChanges = fieldChanges(stored?.spec ?? {}, spec, "spec");
+  if (stored !== null && immutable !== undefined && specChanges.length > 0) {
+    throw conflictError("apply", kind, name, immutable);
+  }
+  const changes = [...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"), ...specChanges];
+  const action = stored === null ? "created" : changes.length === 0 ? "unchanged" : "configured";
+  const warnings = applyWarnings?.(spec, stored?.spec) ?? [];
+  return { wanted: { name, labels, spec }, result: { kind, name, action, changes, warnings } };
+}
+
+function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }: StoredMetadata): string | undefined {
+  if (input.uid !== undefined && input.uid !== uid) {
+    return "it was deleted and recreated after the document was exported";
+  }
+  if (input.generation !== undefined) {
+    if (input.generation === generation) return undefined;
+    return `the document was exported at generation ${input.generation}, but the resource is now at ${generation}`;
+  }
+  if (input.resourceVersion === undefined || input.resourceVersion === resourceVersion) return undefined;
+  return "it has changed since the document was exported";
+}
+
+export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {
+  return new FleetError(`Cannot ${verb} ${qualifiedName(kind, name)}: ${why}`, { code: "E_CONFLICT" });
+}

@@ -1,0 +1,59 @@
+/**
+ * Writes resources by compare-and-set, surviving concurrent status updates and lost replies.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/errors.ts";
+import { CONFLICT_RETRIES_MAX } from "../../../contracts/limits.ts";
+import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/stores/port.ts";
+import type { ManifestInput } from "../../manifest/decode_manifest.ts";
+import { type ApplyResult, conflictError, planApply } from "./plan.ts";
+
+/** Returns `unknown` if the write got no reply. The caller then reads again to see whether it happened. */
+export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknown"> {
+  try {
+    return await write();
+  } catch (error) {
+    if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME")) return "unknown";
+    throw error;
+  }
+}
+
+/**
+ * Calls `update` with the freshly read resource for as long as it returns `retry`.
+ *
+ * @throws {FleetError} `E_CONFLICT` if other writers win every time
+ */
+export async function retryOnConflict<K extends ResourceKind, T>(
+  verb: string,
+  store: ResourceStore,
+  kind: K,
+  name: string,
+  update: (stored: ResourceOf[K] | null) => Promise<T | "retry">,
+): Promise<T> {
+  for (let attempt = 0; attempt <= CONFLICT_RETRIES_MAX; attempt++) {
+    const result = await update(await store.get(kind, name));
+    if (result !== "retry") return result;
+  }
+  throw conflictError(verb, kind, name, `another writer changed it first, ${CONFLICT_RETRIES_MAX + 1} times in a row`);
+}
+
+/** @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict} */
+export function applyInput(store: ResourceStore, input: ManifestInput): Promise<ApplyResult> {
+  const { kind, name } = input;
+  const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
+  let maybeWritten: ApplyResult | undefined;
+  return retryOnConflict("apply", store, kind, name, async (stored) => {
+    // Our own unanswered write may be what made the document out of date.
+    if (maybeWritten && planApply(unconditional, stored).result.action === "unchanged") return maybeWritten;
+    const { wanted, result } = planApply(input, stored);
+    if (result.action === "unchanged") return result;
+    const written = await writeOnce(() =>
+      stored === null ? store.create(kind, wanted) : store.replace(kind, wanted, stored.metadata.resourceVersion)
+    );
+    if (written === "unknown") maybeWritten = result;
+    else if (written.ok) return result;
+    return "retry";
+  });
+}

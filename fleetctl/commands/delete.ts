@@ -1,0 +1,91 @@
+/**
+ * `fleetctl delete`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
+import { conflictError } from "./changes/plan.ts";
+import { writeOnce } from "./changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { note } from "../render/terminal.ts";
+import { kindArgument, namedTargetOf, type Target } from "./arguments.ts";
+import { notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl delete release agent-1-5 --dry-run  show how many devices would change
+  fleetctl delete release agent-1-5            its devices move to the next release by priority, if any
+  fleetctl delete deployment web               devices remove its containers; named volumes are kept
+  fleetctl delete task upgrade-lab             withdraws it from devices that have not accepted it
+  fleetctl delete device device-1              removes its containers; it reappears without groups
+
+On a terminal, fleetctl asks before it starts upgrades or removes containers.`;
+
+interface DeleteOptions extends ChangeOptions {
+  readonly ignoreNotFound?: boolean;
+}
+
+export function addDelete(root: Command, runner: CommandRunner): void {
+  addChangeOptions(root.command("delete")).description("delete resources")
+    .addArgument(kindArgument()).argument("[names...]", "resource names")
+    .option("--ignore-not-found", "succeed even if a resource does not exist")
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: DeleteOptions) =>
+      runner.connected(deleteCommand, { ...options, ...namedTargetOf(root, kind, names) })
+    );
+}
+
+/** Not atomic: resources deleted before an error stay deleted. */
+export async function deleteCommand(options: Target & DeleteOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { kind, names, dryRun, ignoreNotFound } = options;
+  await reviewChange("Delete", options, afterDeletion, context);
+  let exitCode: ExitCode = EXIT.ok;
+  let foundAny = false;
+  for (const name of new Set(names)) {
+    if (await (dryRun ? exists(store, kind, name) : deleteResource(store, kind, name))) {
+      foundAny = true;
+      if (!dryRun) await terminal.out(`${qualifiedName(kind, name)} deleted\n`);
+    } else if (!ignoreNotFound) exitCode = await notFound(kind, name, context);
+  }
+  const { deleteHint } = KINDS[kind];
+  if (foundAny && deleteHint !== undefined) await note(terminal, deleteHint);
+  return exitCode;
+}
+
+/** A deleted device reappears without groups or labels. Anything else is gone. */
+function afterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
+  if (resource.kind !== "Device") return null;
+  const labels = { [DEVICE_ID_LABEL]: resource.metadata.name };
+  return { ...resource, metadata: { ...resource.metadata, labels }, spec: { groups: [] } };
+}
+
+async function exists(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
+  try {
+    return await store.get(kind, name) !== null;
+  } catch (error) {
+    if (isFleetError(error, "E_STORE_MALFORMED")) return true;
+    throw error;
+  }
+}
+
+/** Returns whether the resource existed. */
+async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
+  // Unconditional, so that a status write by the operator cannot make it fail.
+  const remove = () => store.delete(kind, name);
+  for (let attempt = 0;; attempt++) {
+    const result = await (attempt < CONFLICT_RETRIES_MAX ? writeOnce(remove) : remove());
+    if (result === "unknown") continue;
+    if (!result.ok && result.why === "conflict") throw conflictError("delete", kind, name, "it changed concurrently");
+    // If it is gone after an unanswered write, that write deleted it.
+    return result.ok || attempt > 0;
+  }
+}

@@ -1,0 +1,61 @@
+/**
+ * `fleetctl describe`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderDescription } from "../render/description.ts";
+import { yamlStream } from "../render/output.ts";
+import { note } from "../render/terminal.ts";
+import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "./arguments.ts";
+import { notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl describe device device-1    health, upgrade timeline and containers
+  fleetctl describe release agent-1-5  artifacts and rollout progress
+  fleetctl describe deployment web     containers, and how many devices run them
+  fleetctl describe task upgrade-lab   progress, or why it ended`;
+
+export function addDescribe(root: Command, runner: CommandRunner): void {
+  root.command("describe").description("show details, and advice on any problems")
+    .addArgument(kindArgument()).argument("[names...]", "resource names")
+    .addOption(outputOption(["table", "json", "yaml"]))
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: OutputOptions) =>
+      runner.connected(describeCommand, { ...options, ...namedTargetOf(root, kind, names) })
+    );
+}
+
+export async function describeCommand(options: Target & OutputOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const { kind, names, output } = options;
+  const documents: unknown[] = [];
+  let exitCode: ExitCode = EXIT.ok;
+  for (const [index, name] of names.entries()) {
+    const description = await describe(kind, name, fleet);
+    if (description === null) {
+      exitCode = await notFound(kind, name, context);
+      continue;
+    }
+    for (const text of description.notes ?? []) await note(terminal, text);
+    if (output !== "table") documents.push({ ...description.data, advice: description.advice });
+    else await terminal.out((index === 0 ? "" : "\n\n") + renderDescription(description, terminal.paint));
+  }
+  const json = names.length === 1 ? documents[0] : documents;
+  if (output === "json" && json !== undefined) await terminal.out(printableJson(json));
+  if (output === "yaml") await terminal.out(yamlStream(documents));
+  return exitCode;
+}
+
+async function describe<K extends ResourceKind>(kind: K, name: string, fleet: FleetAccess) {
+  const resource: ResourceOf[K] | null = await fleet.store.get(kind, name);
+  return resource === null ? null : await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
+}

@@ -1,0 +1,49 @@
+/**
+ * `fleetctl device confirm`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { type Target, targetOf } from "./arguments.ts";
+import { notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl device confirm device-1
+
+When two machines report under one id, for example after an SD card was cloned, the device is marked
+SharedId and gets no upgrades. Switch off the duplicate or give it a new id, then run this command.`;
+
+export function addDevice(root: Command, runner: CommandRunner): void {
+  root.command("device").description("resolve a duplicate device id").addHelpText("after", HELP)
+    .command("confirm").description("confirm that only one machine uses a device id now")
+    .argument("<names...>", "device names")
+    .addHelpText("after", HELP)
+    .action((names: string[]) => runner.connected(confirmDeviceCommand, targetOf(root, "device", names)));
+}
+
+async function confirmDeviceCommand({ names }: Target, context: CommandContext): Promise<ExitCode> {
+  let exitCode: ExitCode = EXIT.ok;
+  for (const name of new Set(names)) {
+    if (await confirm(name, context.fleet)) await context.terminal.out(`${qualifiedName("Device", name)} confirmed\n`);
+    else exitCode = await notFound("Device", name, context);
+  }
+  return exitCode;
+}
+
+/** Returns whether the device exists. */
+function confirm(name: string, fleet: FleetAccess): Promise<boolean> {
+  return retryOnConflict("confirm", fleet.store, "Device", name, async (device) => {
+    if (device === null) return false;
+    const confirmedAt = new Date(fleet.nowMs()).toISOString();
+    const { resourceVersion } = device.metadata;
+    const written = await writeOnce(() => fleet.store.changeSpec("Device", name, { confirmedAt }, resourceVersion));
+    // Confirming twice is harmless, so an unanswered write is simply repeated.
+    return written !== "unknown" && written.ok ? true : "retry";
+  });
+}

@@ -1,0 +1,74 @@
+/**
+ * `fleetctl get`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS, kindsText } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { listEnvelope, nameLines, yamlStream } from "../render/output.ts";
+import { renderTable } from "../render/table.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import { kindArgument, type ListOptions, outputOption, selectorOption, type Target, targetOf } from "./arguments.ts";
+import { isSelected, notFound, tableRows } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl get devices
+  fleetctl get devices -l site=lab -l rack=7
+  fleetctl get release agent-1-5 -o yaml
+  fleetctl get devices -o json | jq -r '.items[] | select(.status.liveness == "Stale") | .metadata.name'
+  fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
+
+export function addGet(root: Command, runner: CommandRunner): void {
+  root.command("get").description(`list ${kindsText("plural")}`)
+    .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
+    .addOption(selectorOption()).addOption(outputOption())
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: ListOptions) =>
+      runner.connected(getCommand, { ...options, ...targetOf(root, kind, names) })
+    );
+}
+
+export async function getCommand(options: Target & ListOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { kind, names, selector, output } = options;
+  const { plural, emptyHint } = KINDS[kind];
+  const { found, missing } = await withProgress(terminal, `reading ${plural}`, () => find(store, options));
+  const resources = found.filter((resource) => isSelected(resource, selector));
+  if (output === "json") {
+    const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
+    if (document !== undefined) await terminal.out(printableJson(document));
+  } else if (output === "yaml") await terminal.out(yamlStream(resources));
+  else if (output === "name") await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
+  else if (resources.length > 0) await printTable(kind, resources, context);
+  else if (missing.length === 0) {
+    const isFiltered = Object.keys(selector).length > 0;
+    await note(terminal, isFiltered ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);
+  }
+  for (const name of missing) await notFound(kind, name, context);
+  return missing.length === 0 ? EXIT.ok : EXIT.notFound;
+}
+
+async function find(store: ResourceStore, { kind, names }: Target) {
+  const found = names.length === 0 ? await store.list(kind) : [];
+  const missing: string[] = [];
+  for (const name of new Set(names)) {
+    const resource = await store.get(kind, name);
+    if (resource === null) missing.push(name);
+    else found.push(resource);
+  }
+  return { found, missing };
+}
+
+async function printTable<K extends ResourceKind>(kind: K, resources: ResourceOf[K][], context: CommandContext) {
+  const { fleet, terminal } = context;
+  const { columns, listWarnings } = KINDS[kind];
+  const rows = await tableRows(kind, resources, context);
+  await terminal.out(renderTable(columns(fleet.nowMs()), rows, terminal));
+  for (const warning of listWarnings?.(resources) ?? []) await note(terminal, `warning: ${warning}`);
+}

@@ -1,0 +1,90 @@
+/**
+ * Finding resources and printing lists of them, for `get`, `watch` and the `devices` subcommands.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { labelsMatch } from "../../contracts/placement.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Column } from "../../fleet/display/blocks.ts";
+import { livenessColumns } from "../../fleet/kinds/device.ts";
+import type { Labels, ResourceRow } from "../../fleet/kinds/kind.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { nameLines, yamlStream } from "../render/output.ts";
+import { renderTable } from "../render/table.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import { type DevicesOptions, suggestion } from "./arguments.ts";
+import type { CommandContext } from "./runner.ts";
+
+/** A resource that is not in the store matches only the empty selector. */
+export function isSelected(resource: ResourceOf[ResourceKind] | undefined, selector: Labels): boolean {
+  return labelsMatch({ matchLabels: selector }, resource?.metadata.labels ?? {});
+}
+
+export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R[]): Map<string, R> {
+  return new Map(resources.map((resource) => [resource.metadata.name, resource]));
+}
+
+/** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */
+export async function notFound(kind: ResourceKind, name: string, context: CommandContext): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const all = await withProgress(terminal, "looking for a similar name", () => fleet.store.list(kind));
+  const hint = suggestion(name, all.map(({ metadata }) => metadata.name));
+  await note(terminal, `${KINDS[kind].singular} ${JSON.stringify(name)} not found${hint}`);
+  return EXIT.notFound;
+}
+
+/** Adds whatever the kind's columns need besides the stored resources. */
+export async function tableRows<K extends ResourceKind>(
+  kind: K,
+  resources: readonly ResourceOf[K][],
+  { fleet, terminal }: CommandContext,
+): Promise<readonly ResourceRow<ResourceOf[K]>[]> {
+  const { loadRows, plural } = KINDS[kind];
+  if (loadRows === undefined) return resources;
+  const { rows, notes } = await withProgress(terminal, `reading ${plural}`, () => loadRows(resources, fleet));
+  for (const text of notes) await note(terminal, text);
+  return rows;
+}
+
+/** A device that a release, deployment or task targets. */
+export interface DeviceTarget {
+  readonly deviceId: string;
+  /** Undefined if the device has been deleted. */
+  readonly device: Device | undefined;
+}
+
+interface TargetFormat<T> {
+  /** The JSON members next to `items`. */
+  readonly envelope: object;
+  /** One item of the JSON or YAML output. */
+  readonly item: (target: T) => unknown;
+  /** The columns after `NAME`, which should include the given liveness columns. */
+  readonly columns: (liveness: Column<T>[], nowMs: number) => Column<T>[];
+}
+
+/** Prints the result of a `devices` subcommand. */
+export async function printTargets<T extends DeviceTarget>(
+  targets: readonly T[],
+  { name, phase, output }: DevicesOptions,
+  context: CommandContext,
+  { envelope, item, columns }: TargetFormat<T>,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  if (output === "json") await terminal.out(printableJson({ ...envelope, items: targets.map(item) }));
+  else if (output === "yaml") await terminal.out(yamlStream(targets.map(item)));
+  else if (output === "name") await terminal.out(nameLines("Device", targets.map(({ deviceId }) => deviceId)));
+  else if (targets.length === 0) {
+    await note(terminal, `${name} has no matching devices${phase === "targets" ? "" : ` in phase ${phase}`}`);
+  } else {
+    const devices = byName(await tableRows("Device", targets.flatMap(({ device }) => device ?? []), context));
+    const nowMs = fleet.nowMs();
+    const nameColumn: Column<T> = { title: "NAME", cell: ({ deviceId }) => deviceId };
+    const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => devices.get(deviceId));
+    await terminal.out(renderTable([nameColumn, ...columns(liveness, nowMs)], targets, terminal));
+  }
+  return EXIT.ok;
+}

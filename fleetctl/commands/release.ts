@@ -1,0 +1,176 @@
+/**
+ * `fleetctl release pause`, `resume`, `retry` and `devices`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { AgentRelease, AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { ageOf, counted, kebab } from "../../fleet/display/format.ts";
+import { deviceReason, deviceState } from "../../fleet/kinds/device.ts";
+import type { Labels } from "../../fleet/kinds/kind.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
+import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { listEnvelope } from "../render/output.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import { addDevicesCommand, type DevicesOptions, targetOf } from "./arguments.ts";
+import { isSelected, notFound, printTargets } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl release pause agent-1-5
+  fleetctl release resume agent-1-5
+  fleetctl release retry agent-1-5 --dry-run  show how many devices would try again
+  fleetctl release devices agent-1-5 --phase failed`;
+
+const DEVICES_HELP = `
+Examples:
+  fleetctl release devices agent-1-5                      all devices that it targets
+  fleetctl release devices agent-1-5 --phase failed       devices that failed before the switch
+  fleetctl release devices agent-1-5 --phase rolled-back  devices that switched, then rolled back
+  fleetctl release devices agent-1-5 --phase lost -o name | xargs fleetctl describe`;
+
+export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab)];
+
+/** Each change sets one field, so that fields written by a newer version survive. */
+const CHANGES = {
+  pause: { verb: "Pause", help: "start no more upgrades; running ones finish", fields: () => ({ paused: true }) },
+  resume: { verb: "Resume", help: "continue a paused release", fields: () => ({ paused: false }) },
+  retry: {
+    verb: "Retry",
+    help: "try again on devices where the release failed",
+    fields: ({ revision }: AgentReleaseSpec) => ({ revision: revision + 1 }),
+  },
+};
+
+export type ReleaseChange = keyof typeof CHANGES;
+
+export function addRelease(root: Command, runner: CommandRunner): void {
+  const release = root.command("release").description("pause, resume, retry or follow a release")
+    .addHelpText("after", HELP);
+  for (const change of ["pause", "resume", "retry"] as const) {
+    addChangeOptions(release.command(change)).description(CHANGES[change].help)
+      .argument("<names...>", "release names")
+      .addHelpText("after", HELP)
+      .action((names: string[], options: ChangeOptions) =>
+        runner.connected(changeReleaseCommand, { ...options, ...targetOf(root, "release", names), change })
+      );
+  }
+  addDevicesCommand(release, "AgentRelease", RELEASE_PHASE_NAMES)
+    .addHelpText("after", DEVICES_HELP)
+    .action((name: string, options: DevicesOptions) => runner.connected(releaseDevicesCommand, { ...options, name }));
+}
+
+export async function changeReleaseCommand(
+  options: ChangeOptions & { readonly change: ReleaseChange; readonly names: readonly string[] },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { change, names, dryRun } = options;
+  const { verb, fields } = CHANGES[change];
+  const kind = "AgentRelease";
+  const after = (release: AgentRelease) => ({ ...release, spec: { ...release.spec, ...fields(release.spec) } });
+  await reviewChange(verb, { ...options, kind }, after, context);
+  let exitCode: ExitCode = EXIT.ok;
+  for (const name of new Set(names)) {
+    if (dryRun) {
+      if (await store.get(kind, name) === null) exitCode = await notFound(kind, name, context);
+      continue;
+    }
+    const result = await changeRelease(store, name, change);
+    if (result.kind === "missing") exitCode = await notFound(kind, name, context);
+    else {
+      await terminal.out(`${qualifiedName(kind, name)} ${resultText(change, result)}\n`);
+      for (const text of consequences(change, result)) await note(terminal, text);
+    }
+  }
+  return exitCode;
+}
+
+type Outcome =
+  | { readonly kind: "unchanged"; readonly release: AgentRelease }
+  | { readonly kind: "changed"; readonly before: AgentRelease; readonly release: AgentRelease };
+
+type ChangeResult = Outcome | { readonly kind: "missing" };
+
+export function changeRelease(store: ResourceStore, name: string, change: ReleaseChange): Promise<ChangeResult> {
+  let first: AgentRelease | undefined;
+  let maybeWritten = false;
+  return retryOnConflict(change, store, "AgentRelease", name, async (release): Promise<ChangeResult | "retry"> => {
+    if (release === null) return { kind: "missing" };
+    first ??= release;
+    const { spec, metadata: { resourceVersion } } = release;
+    // A concurrent retry counts as ours: raising the revision twice would repeat a failure twice.
+    const isDone = change === "retry" ? spec.revision > first.spec.revision : spec.paused === (change === "pause");
+    if (isDone) return maybeWritten ? { kind: "changed", before: first, release } : { kind: "unchanged", release };
+    const fields = CHANGES[change].fields(spec);
+    const written = await writeOnce(() => store.changeSpec("AgentRelease", name, fields, resourceVersion));
+    if (written === "unknown") maybeWritten = true;
+    else if (written.ok) return { kind: "changed", before: release, release: written.resource };
+    else if (written.why === "not-found") return { kind: "missing" };
+    return "retry";
+  });
+}
+
+function resultText(change: ReleaseChange, result: Outcome): string {
+  if (change === "pause") return result.kind === "changed" ? "paused" : "unchanged (already paused)";
+  if (change === "resume") return result.kind === "changed" ? "resumed" : "unchanged (not paused)";
+  const { revision } = result.release.spec;
+  return result.kind === "changed"
+    ? `retried (revision ${result.before.spec.revision} -> ${revision})`
+    : `unchanged (someone else just raised its revision to ${revision})`;
+}
+
+function consequences(change: ReleaseChange, { kind, release }: Outcome): string[] {
+  if (kind === "unchanged" || change === "resume") return [];
+  const { metadata: { name }, spec, status: { upgrading = 0, failed = 0, rolledBack = 0 } = {} } = release;
+  if (change === "pause") {
+    return upgrading === 0 ? [] : [`${counted(upgrading, "running upgrade")} will finish; no new ones will start`];
+  }
+  const retrying = failed + rolledBack;
+  return [
+    retrying === 0
+      ? "it has not failed on any device, so there is nothing to retry"
+      : `${counted(retrying, "device")} will try again`,
+    ...(spec.paused ? [`the release is paused, so nothing starts until you run: fleetctl release resume ${name}`] : []),
+  ];
+}
+
+async function releaseDevicesCommand(options: DevicesOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { name, phase, selector } = options;
+  if (await store.get("AgentRelease", name) === null) return await notFound("AgentRelease", name, context);
+  const all = await withProgress(terminal, "reading devices", () => store.list("Device"));
+  const targets = devicesInPhase(all, name, phase, selector)
+    .map((device) => ({ deviceId: device.metadata.name, device }));
+  return await printTargets(targets, options, context, {
+    envelope: listEnvelope("Device"),
+    item: ({ device }) => device,
+    columns: (liveness, nowMs) => [
+      ...liveness,
+      { title: "AGENT", cell: ({ device }) => device.status?.agentVersion },
+      { title: "COUNTED", cell: ({ device }) => countedAs(device) },
+      { title: "STATE", cell: ({ device }) => deviceState(device) },
+      { title: "REASON", cell: ({ device }) => deviceReason(device) },
+      { title: "SINCE", cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
+      { title: "ERROR", cuttable: true, cell: ({ device }) => device.status?.upgrade?.error || undefined },
+    ],
+  });
+}
+
+export function devicesInPhase(devices: readonly Device[], release: string, phase: string, selector: Labels): Device[] {
+  return devices
+    .filter((device) => device.status?.desiredRelease === release && isSelected(device, selector))
+    .filter((device) => phase === "targets" || countedAs(device) === phase);
+}
+
+/** Uses the function that the operator counts with, so a list always matches its count. */
+function countedAs({ status }: Device): string | undefined {
+  const state = status && targetState(status);
+  return state && kebab(state);
+}

@@ -1,0 +1,94 @@
+/**
+ * Runs a command: connects if it needs the fleet, ends it on an interrupt, and keeps its exit code.
+ *
+ * @module
+ */
+import { FLEETCTL_PROBLEMS_MAX } from "../../contracts/limits.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { onAbort } from "../../lib/async.ts";
+import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
+import type { OnMalformed } from "../connection/open_fleet.ts";
+import type { ConnectionFlags, ConnectionSettings, Environment } from "../connection/settings.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+
+/** Everything outside the process that `fleetctl` touches. */
+export interface FleetctlWorld {
+  readonly terminal: Terminal;
+  /** The output of `--version`. */
+  readonly version: string;
+  /** Expands a folder to its manifests. Without it, every name is a file. */
+  listInputs?(name: string): Promise<readonly string[]>;
+  /** Reads a file, or standard input for `-`. */
+  readInput(file: string): Promise<Uint8Array>;
+  resolveConnection(flags: ConnectionFlags): Promise<ConnectionSettings>;
+  openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess>;
+  readonly environment: Environment;
+  /** Aborts on SIGINT, SIGTERM and SIGHUP. */
+  readonly signal: AbortSignal;
+}
+
+export interface CommandContext {
+  readonly fleet: FleetAccess;
+  readonly terminal: Terminal;
+}
+
+type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
+
+export class CommandRunner {
+  readonly world: FleetctlWorld;
+  readonly #flags: () => ConnectionFlags;
+  exitCode: ExitCode = EXIT.ok;
+  /** Kept so that an error can name the servers and the login. */
+  settings: ConnectionSettings | undefined;
+
+  constructor(world: FleetctlWorld, flags: () => ConnectionFlags) {
+    this.world = world;
+    this.#flags = flags;
+  }
+
+  /** Runs a command that does not need NATS. */
+  async standalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
+    this.exitCode = await this.interruptible(() => command(options, this.world, this.world.signal));
+  }
+
+  connected<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+    return this.#withFleet((context) => this.interruptible(() => command(options, context, this.world.signal)));
+  }
+
+  /** Like {@link connected}, for a command that treats an interrupt as its normal end. */
+  untilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+    return this.#withFleet((context) => command(options, context, this.world.signal));
+  }
+
+  /** On an interrupt, abandons the work and throws the signal's reason. */
+  async interruptible<T>(work: () => Promise<T>): Promise<T> {
+    const { signal } = this.world;
+    signal.throwIfAborted();
+    const interrupt = Promise.withResolvers<never>();
+    using _ = onAbort(signal, () => interrupt.reject(signal.reason));
+    return await Promise.race([interrupt.promise, work()]);
+  }
+
+  async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
+    const { terminal, signal } = this.world;
+    const settings = this.settings = await this.interruptible(() => this.world.resolveConnection(this.#flags()));
+    const malformed = new Map<string, string>();
+    const onMalformed: OnMalformed = (kind, name, problem) => malformed.set(qualifiedName(kind, name), problem);
+    const connect = () => this.interruptible(() => this.world.openFleet(settings, onMalformed));
+    const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
+    try {
+      if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
+      this.exitCode = await command({ fleet, terminal });
+    } finally {
+      for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
+        await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);
+      }
+      const more = malformed.size - FLEETCTL_PROBLEMS_MAX;
+      if (more > 0) await note(terminal, `warning: and ${more} more`);
+      // After an interrupt, do not wait for a server that may be unresponsive. Exiting closes the connection.
+      if (!signal.aborted) await fleet.close();
+    }
+  }
+}

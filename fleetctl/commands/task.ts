@@ -1,0 +1,190 @@
+/**
+ * `fleetctl task run`, `get`, `watch` and `history`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError, Option } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/limits.ts";
+import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
+import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
+import { ageOf } from "../../fleet/display/format.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks } from "./changes/confirm.ts";
+import { conflictError } from "./changes/plan.ts";
+import { previewRun, renderTaskPreview } from "./changes/task_preview.ts";
+import { writeOnce } from "./changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderTable } from "../render/table.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import {
+  checked,
+  checkedName,
+  collect,
+  type ListOptions,
+  outputOption,
+  type OutputOptions,
+  parseSpanSeconds,
+  selectorOption,
+  type Target,
+  targetOf,
+} from "./arguments.ts";
+import { getCommand } from "./get.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+import { addTaskDevices } from "./task_devices.ts";
+import { WATCH_FORMATS, watchCommand } from "./watch.ts";
+
+const HELP = `
+A task upgrades all packages on a set of devices, and reboots each one if anything changed or a reboot is
+pending. Its targets are fixed when it starts. Targets labeled canary=true go first; the rest follow once
+every canary has succeeded and sent a heartbeat. A failed canary stops the task.
+
+A task cannot be canceled. 'fleetctl delete task NAME' withdraws it from devices that have not accepted it
+yet. The others finish their upgrade, and nothing is undone.
+
+Examples:
+  fleetctl task run upgrade-lab --group production -l site=lab --dry-run
+  fleetctl task run upgrade-lab --group production -l site=lab
+  fleetctl task watch upgrade-lab
+  fleetctl task devices upgrade-lab --phase failed
+  fleetctl describe task upgrade-lab`;
+
+const RUN_HELP = `
+Examples:
+  fleetctl task run upgrade-lab --group production -l site=lab --dry-run  preview targets and canaries
+  fleetctl task run upgrade-lab --group production -l site=lab            preview, ask, then start
+  fleetctl task run upgrade-1 --group production -l device-id=device-1    one device: starts without asking
+  fleetctl task run nightly --group production --deadline 12h --yes       for scripts
+
+A task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.`;
+
+const HISTORY_HELP = `
+Examples:
+  fleetctl task history                      all finished tasks, newest first
+  fleetctl task history upgrade-lab -o json
+
+A task that was deleted before it ended has the reason Deleted, and the counts it had at that moment.`;
+
+/** Long enough to run overnight. */
+const DEADLINE_DEFAULT = "6h";
+
+export function addTask(root: Command, runner: CommandRunner): void {
+  const task = root.command("task").description("run and follow operating system upgrades").addHelpText("after", HELP);
+  addRun(task, runner);
+  const addListing = (name: string) => task.command(name).argument("[names...]", "task names (default: all)");
+  const query = <T>(names: string[], options: T) => ({ ...options, ...targetOf(task, "task", names) });
+  addListing("get").description("list tasks; same as 'fleetctl get tasks'")
+    .addOption(selectorOption()).addOption(outputOption())
+    .addHelpText("after", "\nExamples:\n  fleetctl task get upgrade-lab -o yaml")
+    .action((names: string[], options: ListOptions) => runner.connected(getCommand, query(names, options)));
+  addListing("watch").description("follow tasks; same as 'fleetctl watch tasks'")
+    .addOption(selectorOption()).addOption(outputOption(WATCH_FORMATS))
+    .addHelpText("after", "\nExamples:\n  fleetctl task watch upgrade-lab")
+    .action((names: string[], options: ListOptions) => runner.untilInterrupted(watchCommand, query(names, options)));
+  addListing("history").description("list the past year's finished and deleted tasks")
+    .addOption(outputOption(["table", "json"]))
+    .addHelpText("after", HISTORY_HELP)
+    .action((names: string[], options: OutputOptions) => runner.connected(taskHistoryCommand, query(names, options)));
+  addTaskDevices(task, runner);
+}
+
+function addRun(task: Command, runner: CommandRunner): void {
+  const deadline = new Option("--deadline <duration>", "time allowed for all devices, from 60s to 7d")
+    .default(parseDeadline(DEADLINE_DEFAULT), DEADLINE_DEFAULT).argParser(parseDeadline);
+  const run = task.command("run").description("start a system upgrade")
+    .argument("<name>", "name for the new task", (name) => checkedName(task, "TaskRun", name))
+    .requiredOption("--group <group>", "upgrade devices in this group; required, repeatable", collect)
+    .addOption(selectorOption()).addOption(deadline);
+  addChangeOptions(run).addOption(outputOption(["table", "json"]))
+    .addHelpText("after", RUN_HELP)
+    .action((name: string, options: ChangeOptions & ListOptions & { group: string[]; deadline: number }) => {
+      const given = {
+        allowedGroups: options.group,
+        targetSelector: Object.keys(options.selector).length === 0 ? {} : { matchLabels: options.selector },
+        deadlineSeconds: options.deadline,
+        systemUpgradeV1: {},
+      };
+      const spec = checked(run, () => taskRunSpec(given, ""), (text) => text.replace(/^allowedGroups/, "--group"));
+      return runner.connected(taskRunCommand, { ...options, name, spec });
+    });
+}
+
+function parseDeadline(value: string): number {
+  const seconds = parseSpanSeconds(value);
+  if (seconds !== null && seconds >= TASK_DEADLINE_MIN_S && seconds <= TASK_DEADLINE_MAX_S) return seconds;
+  throw new InvalidArgumentError("Expected a duration from 60s to 7d, such as 90m or 6h.");
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the name is taken, and the errors of {@link confirmTasks} */
+export async function taskRunCommand(
+  options: ChangeOptions & OutputOptions & { readonly name: string; readonly spec: TaskRunSpec },
+  { fleet: { store }, terminal }: CommandContext,
+): Promise<ExitCode> {
+  const { dryRun = false, name, output, spec } = options;
+  if (await store.get("TaskRun", name) !== null) throw nameTaken(name);
+  const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
+  const preview = { task: name, ...previewRun(spec, devices) };
+  if (!dryRun) {
+    await confirmTasks([preview], options, terminal);
+    await create(store, name, spec);
+  }
+  const resource = qualifiedName("TaskRun", name);
+  if (output === "json") await terminal.out(printableJson({ dryRun, created: !dryRun, ...preview }));
+  else if (dryRun) await terminal.out(`${resource} (dry run)\n${renderTaskPreview(preview, terminal.paint)}`);
+  else await terminal.out(`${resource} created\n`);
+  if (!dryRun) await note(terminal, `follow it with: fleetctl task watch ${name}`);
+  return EXIT.ok;
+}
+
+async function create(store: ResourceStore, name: string, spec: TaskRunSpec): Promise<void> {
+  const written = await writeOnce(() => store.create("TaskRun", { name, labels: {}, spec }));
+  if (written !== "unknown") {
+    if (written.ok) return;
+    throw nameTaken(name);
+  }
+  const stored = await store.get("TaskRun", name);
+  if (stored === null) {
+    const message = "Cannot start the task: the server did not answer and has not created it; try again";
+    throw new FleetError(message, { code: "E_BUS_UNKNOWN_OUTCOME" });
+  }
+  if (!sameJson(stored.spec, spec)) throw nameTaken(name);
+}
+
+function nameTaken(name: string): FleetError {
+  return conflictError("start", "TaskRun", name, "it already exists, and a task runs only once; use another name");
+}
+
+/** A name can have several records, because it can be reused after a deletion. */
+export async function taskHistoryCommand(
+  { names, output }: OutputOptions & Pick<Target, "names">,
+  { fleet, terminal }: CommandContext,
+): Promise<ExitCode> {
+  const { found, problem, unreadable } = await withProgress(terminal, "reading the history", () => fleet.taskHistory());
+  if (problem !== undefined) {
+    await note(terminal, problem);
+    return EXIT.error;
+  }
+  const records = names.length === 0 ? found : found.filter(({ name }) => names.includes(name));
+  if (output === "json") await terminal.out(printableJson({ items: records }));
+  else if (records.length > 0) await terminal.out(renderTable(historyColumns(fleet.nowMs()), records, terminal));
+  else if (names.length === 0) await note(terminal, "no task has finished yet");
+  for (const key of unreadable) await note(terminal, `warning: skipping unreadable record ${key}`);
+  const missing = names.filter((name) => !records.some((record) => record.name === name));
+  for (const name of missing) await note(terminal, `no finished task is named ${name}; try: fleetctl get task ${name}`);
+  return missing.length === 0 ? EXIT.ok : EXIT.notFound;
+}
+
+function historyColumns(nowMs: number): Column<TaskHistoryRecord>[] {
+  return [
+    { title: "NAME", cell: ({ name }) => name },
+    { title: "REASON", cell: ({ phase, reason }) => toned(reason, phase === "Complete" ? "good" : "bad") },
+    { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
+    numberColumn("FAILED", ({ failed }) => failed, "bad"),
+    numberColumn("LATE", ({ lateFailed, lateSucceeded }) => lateFailed + lateSucceeded),
+    { title: "ENDED", cell: ({ completedAt }) => ageOf(completedAt, nowMs) },
+    { title: "LAST ERROR", cuttable: true, cell: ({ lastError }) => toned(lastError, "bad") },
+  ];
+}

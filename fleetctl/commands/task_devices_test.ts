@@ -1,0 +1,21 @@
+import { assertEquals } from "@std/assert";
+import type { TaskRunStatus } from "../../contracts/task_run.ts";
+import { planDocuments } from "../../fleet/tasks/plan.ts";
+import { taskRun } from "../../tests/fakes/task_samples.ts";
+import { targetsOfRun } from "./task_devices.ts";
+
+Deno.test("targetsOfRun(): who was released is known by the run's own count when nothing is left of its intents", () => {
+  const statesOf = (released: number) => {
+    const counts = { targets: 3, canaries: 1, released, succeeded: 0, failed: released, incapable: 0 };
+    const status: TaskRunStatus = { phase: "Failed", reason: "DeadlineExceeded", ...counts };
+    const run = taskRun({ status });
+    const targets = { canaries: ["c1"], others: ["d1", "d2"], incapable: 0 };
+    const nonce = "8e3f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
+    const { manifest } = planDocuments({ run, nonce, targets, createdAtMs: 0, expiresAtMs: 1 });
+    const found = targetsOfRun(run, { manifest, ...targets }, new Map(), "targets");
+    return found.map(({ state }) => state);
+  };
+  assertEquals(statesOf(0), ["waiting", "waiting", "waiting"]);
+  assertEquals(statesOf(1), ["withdrawn", "waiting", "waiting"]);
+  assertEquals(statesOf(3), ["withdrawn", "withdrawn", "withdrawn"]);
+});

@@ -1,0 +1,148 @@
+/**
+ * `fleetctl watch`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import { watchResources } from "../../fleet/stores/store_source.ts";
+import { printableJsonLine } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { nameLines } from "../render/output.ts";
+import { columnWidths, renderHeader, renderRows } from "../render/table.ts";
+import { note } from "../render/terminal.ts";
+import { kindArgument, type ListOptions, outputOption, selectorOption, type Target, targetOf } from "./arguments.ts";
+import { isSelected, tableRows } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl watch devices -l site=lab  one line per change, until Ctrl-C
+  fleetctl watch releases -o json     one JSON object per line`;
+
+export const WATCH_FORMATS = ["table", "json", "name"] as const;
+
+export function addWatch(root: Command, runner: CommandRunner): void {
+  root.command("watch").description("list resources, then print each change")
+    .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
+    .addOption(selectorOption()).addOption(outputOption(WATCH_FORMATS))
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], options: ListOptions) =>
+      runner.untilInterrupted(watchCommand, { ...options, ...targetOf(root, kind, names) })
+    );
+}
+
+/** `-o json` prints these as they are. */
+type Change<K extends ResourceKind = ResourceKind> =
+  | { readonly event: "put"; readonly resource: ResourceOf[K] }
+  | { readonly event: "delete"; readonly kind: K; readonly name: string }
+  | { readonly event: "malformed"; readonly kind: K; readonly name: string; readonly problem: string }
+  | { readonly event: "current" };
+
+export async function watchCommand(
+  options: Target & ListOptions,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const { kind, output } = options;
+  const unsubscribe = fleet.onConnection((connected) => {
+    // If the output is closed, the next change ends the watch.
+    note(terminal, connected ? "reconnected" : "connection lost; waiting to reconnect").catch(() => {});
+  });
+  const table = new ChangeTable(kind, context);
+  try {
+    for await (const change of changes(fleet.store, options, signal)) {
+      if (output === "json") await terminal.out(printableJsonLine(change));
+      else if (output === "table") await table.show(change);
+      else if (change.event === "put") await terminal.out(nameLines(kind, [change.resource.metadata.name]));
+    }
+  } finally {
+    unsubscribe();
+  }
+  return EXIT.ok;
+}
+
+/** Yields each change to the selected resources once, although the store lists everything again after a reconnect. */
+async function* changes(
+  store: ResourceStore,
+  { kind, names, selector }: Target & ListOptions,
+  signal: AbortSignal,
+): AsyncIterable<Change> {
+  const shownVersions = new Map<string, string>();
+  let hasListed = false;
+  for await (const event of watchResources(store, kind, signal)) {
+    if (event.kind === "current") {
+      if (!hasListed) yield { event: "current" };
+      hasListed = true;
+      continue;
+    }
+    const name = event.kind === "put" ? event.resource.metadata.name : event.name;
+    if (names.length > 0 && !names.includes(name)) continue;
+    if (event.kind === "malformed") yield { event: "malformed", kind, name, problem: event.problem };
+    else if (event.kind === "delete" || !isSelected(event.resource, selector)) {
+      if (shownVersions.delete(name)) yield { event: "delete", kind, name };
+    } else if (shownVersions.get(name) !== event.resource.metadata.resourceVersion) {
+      shownVersions.set(name, event.resource.metadata.resourceVersion);
+      yield { event: "put", resource: event.resource };
+    }
+  }
+}
+
+/** Room for values that later rows are likely to have, so that they stay aligned. */
+const WIDTHS_MIN: Readonly<Record<string, number>> = { SEEN: 4, AGENT: 8, STATE: "rollback-failed".length };
+
+/** A table that grows by one row per change. */
+class ChangeTable<K extends ResourceKind> {
+  readonly #kind: K;
+  readonly #context: CommandContext;
+  /** The first listing, which is held back to be sorted and measured. Null once it is printed. */
+  #initial: Map<string, ResourceOf[K]> | null = new Map();
+  #widths: readonly number[] = [];
+
+  constructor(kind: K, context: CommandContext) {
+    this.#kind = kind;
+    this.#context = context;
+  }
+
+  async show(change: Change<K>): Promise<void> {
+    const { terminal } = this.#context;
+    if (change.event === "malformed") {
+      await note(terminal, `warning: ${qualifiedName(this.#kind, change.name)} cannot be read: ${change.problem}`);
+    } else if (change.event === "delete") {
+      if (this.#initial === null) await this.#printDeleted(change.name);
+      else this.#initial.delete(change.name);
+    } else if (change.event === "put") {
+      if (this.#initial === null) await this.#print([change.resource]);
+      else this.#initial.set(change.resource.metadata.name, change.resource);
+    } else if (this.#initial !== null) {
+      await this.#print([...this.#initial.values()].sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1));
+      this.#initial = null;
+    }
+  }
+
+  async #printDeleted(name: string): Promise<void> {
+    const { fleet, terminal } = this.#context;
+    const padded = name.padEnd(this.#widths[1] ?? 0);
+    await terminal.out(`${utcTime(fleet.nowMs())}  ${padded}  ${terminal.paint("deleted", "bad")}\n`);
+  }
+
+  async #print(resources: readonly ResourceOf[K][]): Promise<void> {
+    const { fleet, terminal } = this.#context;
+    const nowMs = fleet.nowMs();
+    const at = utcTime(nowMs);
+    const rows = await tableRows(this.#kind, resources, this.#context);
+    const columns = [{ title: "AT", cell: () => at }, ...KINDS[this.#kind].columns(nowMs)];
+    this.#widths = columnWidths(columns, rows, terminal.width).map((width, index) =>
+      Math.max(width, this.#widths[index] ?? 0, WIDTHS_MIN[columns[index]?.title ?? ""] ?? 0)
+    );
+    const header = this.#initial === null ? "" : renderHeader(columns, this.#widths, terminal.paint);
+    await terminal.out(header + renderRows(columns, rows, this.#widths, terminal.paint));
+  }
+}
+
+function utcTime(nowMs: number): string {
+  return new Date(nowMs).toISOString().slice(11, 19);
+}

@@ -1,0 +1,195 @@
+/**
+ * Reads and joins the documents that the operator and the devices keep in NATS. {@link FleetAccess} documents the
+ * results; errors from the bus are passed on.
+ *
+ * @module
+ */
+import {
+  BUCKETS,
+  deploymentStatusFilter,
+  deviceKey,
+  documentMaxBytes,
+  runFilter,
+  splitSystemUpgradeKey,
+  systemUpgradeFilter,
+} from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import {
+  DEPLOYMENT_STATUS_MAX_BYTES,
+  DESIRED_STATE_MAX_BYTES,
+  HEARTBEATS_ONE_BY_ONE_MAX,
+  SNAPSHOT_STALL_TIMEOUT_MS,
+  SYSTEM_ATTEMPT_MAX_BYTES,
+  SYSTEM_STATUS_MAX_BYTES,
+} from "../../contracts/limits.ts";
+import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
+import type {
+  DeploymentOnDevice,
+  DeploymentScope,
+  Listing,
+  Reported,
+  SystemUpgradeOnDevice,
+  TaskHistory,
+  TaskOnDevices,
+  TaskTargetDocuments,
+} from "../../fleet/fleet_access.ts";
+import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import type { LeftOutDevice } from "../../fleet/tasks/targets.ts";
+import type { Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+
+export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
+  if (entry === null || entry === undefined) return { kind: "absent" };
+  const { receivedAtMs } = entry;
+  try {
+    return { kind: "value", value: decodeBytes(decoder, entry.value, maxBytes), receivedAtMs };
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return { kind: "unreadable", problem: error.message, receivedAtMs };
+  }
+}
+
+export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, number>>> {
+  const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+  const found = new Map<string, number>();
+  if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
+    await bucket.snapshot("*", (entry) => {
+      if (entry.deleted) found.delete(entry.key);
+      else found.set(entry.key, entry.receivedAtMs);
+    });
+  } else {
+    for (const id of ids) {
+      const entry = await bucket.get(deviceKey(id));
+      if (entry !== null) found.set(id, entry.receivedAtMs);
+    }
+  }
+  return { found };
+}
+
+export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise<Listing<DeploymentOnDevice[]>> {
+  const filter = "deviceId" in scope ? deploymentStatusFilter(scope.deviceId) : `*.${scope.deploymentId}`;
+  const desired = await snapshotMap(await bus.bucket(BUCKETS.desiredState), filter);
+  const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
+  const found = allKeys(desired, statuses).filter((key) => !key.endsWith(`.${GENERATION_TOKEN}`)).sort().map((key) => ({
+    deviceId: key.slice(0, key.indexOf(".")),
+    deploymentId: key.slice(key.indexOf(".") + 1),
+    desired: decodeEntry(desired.get(key), desiredEntry, DESIRED_STATE_MAX_BYTES),
+    status: decodeEntry(statuses.get(key), deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
+  }));
+  return { found };
+}
+
+export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Listing<SystemUpgradeOnDevice[]>> {
+  const filter = systemUpgradeFilter(deviceId);
+  const intents = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeIntent), filter);
+  const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), filter);
+  const plans = await bus.bucket(BUCKETS.taskPlan);
+  const keys = allKeys(intents, statuses);
+  const found = await Promise.all(keys.map(async (key) => {
+    const runId = splitSystemUpgradeKey(key)?.runId ?? key;
+    return {
+      runId,
+      runName: await taskName(plans, runId),
+      intent: decodeEntry(intents.get(key), systemUpgradeAttempt, SYSTEM_ATTEMPT_MAX_BYTES),
+      status: decodeEntry(statuses.get(key), systemUpgradeStatus, SYSTEM_STATUS_MAX_BYTES),
+    };
+  }));
+  return { found: found.sort((a, b) => startedMs(b) - startedMs(a) || (a.runId < b.runId ? -1 : 1)) };
+}
+
+/** Taken from the plan, which outlives the resource. */
+async function taskName(plans: KvBucket, runId: string): Promise<string | undefined> {
+  try {
+    return (await loadManifest(plans, runId))?.name;
+  } catch (error) {
+    if (isFleetError(error, "E_TASK_PLAN_LOST")) return undefined;
+    throw error;
+  }
+}
+
+function startedMs({ status }: SystemUpgradeOnDevice): number {
+  if (status.kind === "value") return Date.parse(status.value.startedAt);
+  return status.kind === "unreadable" ? status.receivedAtMs : Number.MAX_SAFE_INTEGER;
+}
+
+export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> {
+  const plans = await bus.bucket(BUCKETS.taskPlan);
+  let plan: TaskPlan | null = null;
+  let leftOut: readonly LeftOutDevice[] | null = null;
+  let problem: string | undefined;
+  try {
+    plan = await loadPlan(plans, runId);
+    leftOut = await loadLeftOut(plans, runId, plan?.manifest ?? null);
+  } catch (error) {
+    if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
+    problem = errorText(error);
+  }
+  // Intents first: a finished device's intent is removed only after it has reported its result.
+  const intents = await readIntents(await bus.bucket(BUCKETS.systemUpgradeIntent), runId);
+  const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), runFilter(runId));
+  const found = new Map<string, TaskTargetDocuments>();
+  for (const key of allKeys(intents, statuses)) {
+    const deviceId = splitSystemUpgradeKey(key)?.deviceId;
+    if (deviceId === undefined) continue;
+    found.set(deviceId, {
+      hasIntent: intents.get(key) === "present",
+      hadIntent: intents.get(key) === "removed",
+      status: decodeEntry(statuses.get(key), systemUpgradeStatus, SYSTEM_STATUS_MAX_BYTES),
+    });
+  }
+  return { plan, leftOut, found, problem };
+}
+
+/**
+ * Includes removed intents, which show that a device was released. A snapshot omits those, so this uses a watch.
+ *
+ * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` if nothing arrives for `stallMs`
+ */
+export async function readIntents(
+  bucket: Pick<KvBucket, "name" | "watch">,
+  runId: string,
+  stallMs: number = SNAPSHOT_STALL_TIMEOUT_MS,
+): Promise<ReadonlyMap<string, "present" | "removed">> {
+  const intents = new Map<string, "present" | "removed">();
+  const stalled = new AbortController();
+  let hasProgressed = true;
+  // A watch would wait forever for a lost server.
+  const watchdog = setInterval(() => {
+    if (!hasProgressed) stalled.abort();
+    hasProgressed = false;
+  }, stallMs);
+  try {
+    for await (const event of bucket.watch(runFilter(runId), stalled.signal)) {
+      hasProgressed = true;
+      if (event.kind === "current") return intents;
+      if (event.kind === "restarted") intents.clear();
+      else intents.set(event.entry.key, event.entry.deleted ? "removed" : "present");
+    }
+  } finally {
+    clearInterval(watchdog);
+  }
+  throw new FleetError(`Cannot read ${bucket.name}: no progress within ${stallMs} ms`, {
+    code: "E_BUS_SNAPSHOT_INCOMPLETE",
+    retry: "transient",
+    failureClass: "environment",
+  });
+}
+
+export async function readTaskHistory(bus: Bus): Promise<TaskHistory> {
+  const found: TaskHistoryRecord[] = [];
+  const unreadable: string[] = [];
+  for (const [key, entry] of await snapshotMap(await bus.bucket(BUCKETS.taskHistory), "*")) {
+    const record = decodeEntry(entry, taskHistoryRecord, documentMaxBytes(BUCKETS.taskHistory));
+    if (record.kind === "value") found.push(record.value);
+    else unreadable.push(key);
+  }
+  found.sort((a, b) => Date.parse(b.completedAt) - Date.parse(a.completedAt) || (a.runId < b.runId ? -1 : 1));
+  return { found, unreadable: unreadable.sort() };
+}
+
+function allKeys(first: ReadonlyMap<string, unknown>, second: ReadonlyMap<string, unknown>): string[] {
+  return [...new Set([...first.keys(), ...second.keys()])];
+}

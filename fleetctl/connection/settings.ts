@@ -1,0 +1,166 @@
+/**
+ * Resolves the NATS servers and login. Options override environment variables, which override the configuration file.
+ * An empty variable counts as unset.
+ *
+ * @module
+ */
+import { dirname, resolve } from "node:path";
+import { type Decoded, list, object, optional, text } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import {
+  ARTIFACT_URL_MAX_CHARS,
+  NATS_CONNECT_TIMEOUT_MS,
+  NATS_SERVERS_MAX,
+  PATH_MAX_CHARS,
+  SHORT_TEXT_MAX_CHARS,
+} from "../../contracts/limits.ts";
+import type { BusAuth } from "../../lib/bus/nats_settings.ts";
+import { readConfig } from "../../lib/config/read_config.ts";
+
+export const DEFAULT_SERVER = "nats://127.0.0.1:4222";
+
+const path = text({ what: "a path", maxChars: PATH_MAX_CHARS });
+
+export const connectionConfig = object({
+  servers: optional(list(text({ what: "a NATS URL", maxChars: ARTIFACT_URL_MAX_CHARS }), NATS_SERVERS_MAX, 1)),
+  user: optional(text({ what: "a user", maxChars: SHORT_TEXT_MAX_CHARS })),
+  passwordFile: optional(path),
+  tokenFile: optional(path),
+  credentialsFile: optional(path),
+  caFile: optional(path),
+});
+
+export type ConnectionConfig = Decoded<typeof connectionConfig>;
+
+export interface ConnectionFlags extends Omit<ConnectionConfig, "servers"> {
+  readonly servers: readonly string[];
+  readonly configFile?: string;
+  readonly timeoutSeconds?: number;
+}
+
+export interface ConnectionSettings {
+  readonly servers: readonly string[];
+  /** Where the servers were set, for error messages. */
+  readonly serversFrom: string;
+  readonly auth: BusAuth;
+  readonly caFile?: string;
+  readonly timeoutMs: number;
+}
+
+export type Environment = (name: string) => string | undefined;
+
+const SECRET_FIELDS = ["passwordFile", "tokenFile", "credentialsFile"] as const;
+
+const LOGIN_NAMES = {
+  user: { option: "--user", variable: "FLEETCTL_USER" },
+  passwordFile: { option: "--password-file", variable: "FLEETCTL_PASSWORD_FILE" },
+  tokenFile: { option: "--token-file", variable: "FLEETCTL_TOKEN_FILE" },
+  credentialsFile: { option: "--creds-file", variable: "FLEETCTL_CREDS_FILE" },
+};
+
+/** @throws {FleetError} `E_CONFIG` for an invalid configuration file, `E_USAGE` for anything else */
+export async function resolveConnection(flags: ConnectionFlags, environment: Environment): Promise<ConnectionSettings> {
+  const file = configFileOf(flags, environment);
+  const settings = connectionSettings(flags, environment, file === undefined ? null : await loadConfig(file));
+  // Checked now, because a missing file would later look like a refused login.
+  for (const path of [secretFileOf(settings.auth), settings.caFile].filter((path) => path !== undefined)) {
+    try {
+      (await Deno.open(path, { read: true })).close();
+    } catch (error) {
+      throw new FleetError(`Cannot read ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+    }
+  }
+  return settings;
+}
+
+export function configFileOf(flags: ConnectionFlags, environment: Environment): string | undefined {
+  return flags.configFile ?? (environment("FLEETCTL_CONFIG") || undefined);
+}
+
+/** Paths are relative to the file, so that it means the same in any working directory. */
+async function loadConfig(file: string): Promise<ConnectionConfig> {
+  const config = { ...await readConfig(file, connectionConfig) };
+  for (const field of [...SECRET_FIELDS, "caFile"] as const) {
+    if (config[field] !== undefined) config[field] = resolve(dirname(file), config[field]);
+  }
+  return config;
+}
+
+export function secretFileOf(auth: BusAuth): string | undefined {
+  if (auth.kind === "none") return undefined;
+  const secret = auth.kind === "password" ? auth.password : auth.kind === "token" ? auth.token : auth.credentials;
+  return "file" in secret ? secret.file : undefined;
+}
+
+/** @throws {FleetError} `E_USAGE` if the settings contradict each other, or a URL contains a secret */
+export function connectionSettings(
+  flags: ConnectionFlags,
+  environment: Environment,
+  config: ConnectionConfig | null,
+): ConnectionSettings {
+  return defined({
+    ...serversOf(flags, environment, config),
+    auth: authOf([
+      (field) => ({ name: LOGIN_NAMES[field].option, value: flags[field] }),
+      (field) => ({ name: LOGIN_NAMES[field].variable, value: environment(LOGIN_NAMES[field].variable) }),
+      (field) => ({ name: field, value: config?.[field] }),
+    ]),
+    caFile: flags.caFile ?? (environment("FLEETCTL_CA_FILE") || config?.caFile),
+    timeoutMs: flags.timeoutSeconds === undefined ? NATS_CONNECT_TIMEOUT_MS : flags.timeoutSeconds * 1_000,
+  });
+}
+
+function serversOf(flags: ConnectionFlags, environment: Environment, config: ConnectionConfig | null) {
+  if (flags.servers.length > 0) return parseServers(flags.servers, "--server");
+  const variable = environment("FLEETCTL_SERVERS");
+  if (variable) return parseServers([variable], "FLEETCTL_SERVERS");
+  if (config?.servers !== undefined) return parseServers(config.servers, "the configuration file");
+  return parseServers([DEFAULT_SERVER], "the default");
+}
+
+function parseServers(lists: readonly string[], from: string) {
+  const servers = lists.flatMap((item) => item.split(/[\s,]+/)).filter(Boolean).map((item) => serverUrl(item, from));
+  if (servers.length === 0 || servers.length > NATS_SERVERS_MAX) {
+    throw usageError(`${from}: expected 1 to ${NATS_SERVERS_MAX} servers, got ${servers.length}`);
+  }
+  return { servers, serversFrom: from };
+}
+
+/** Also accepts `host` and `host:port`. Errors never quote the value, which may hold a password. */
+function serverUrl(server: string, from: string): string {
+  const full = server.includes("://") ? server : `nats://${server}`;
+  const url = URL.parse(full);
+  if (url === null) throw usageError(`${from}: expected a NATS URL such as ${DEFAULT_SERVER}`);
+  if (url.username !== "" || url.password !== "") {
+    throw usageError(
+      `${from}: must not contain a user or password, which others could read; use --user and --password-file`,
+    );
+  }
+  if (url.protocol === "nats:" || url.protocol === "tls:") return full;
+  throw usageError(`${from}: expected nats:// or tls://, got ${url.protocol}//`);
+}
+
+/** Looks up a login setting in one place, along with the name it has there. */
+type LoginSource = (field: keyof typeof LOGIN_NAMES) => { name: string; value: string | undefined };
+
+/** The first source that has a secret decides the login method. The user name may come from any source. */
+function authOf(sources: readonly LoginSource[]): BusAuth {
+  const user = sources.map((source) => source("user")).find(({ value }) => value);
+  for (const source of sources) {
+    const [secret, other] = SECRET_FIELDS.map((field) => ({ field, ...source(field) })).filter(({ value }) => value);
+    if (secret?.value === undefined) continue;
+    if (other !== undefined) throw usageError(`${secret.name} and ${other.name} cannot be used together`);
+    const file = secret.value;
+    if (secret.field === "tokenFile") return { kind: "token", token: { file } };
+    if (secret.field === "credentialsFile") return { kind: "credentials", credentials: { file } };
+    if (user?.value === undefined) throw usageError(`${secret.name} requires a user: add --user`);
+    return { kind: "password", user: user.value, password: { file } };
+  }
+  if (user !== undefined) throw usageError(`${user.name} requires a password: add --password-file`);
+  return { kind: "none" };
+}
+
+function usageError(message: string): FleetError {
+  return new FleetError(message, { code: "E_USAGE" });
+}

@@ -1,0 +1,57 @@
+/**
+ * Reads the files, folders and standard input that `apply -f` names.
+ *
+ * @module
+ */
+import { join } from "node:path";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
+
+const MANIFEST_NAME_REGEXP = /^[^.].*\.(?:ya?ml|json)$/i;
+
+/**
+ * Expands a folder to its manifests, sorted by name. Like kubectl, it skips subfolders and other file types. It also
+ * skips the hidden files that editors leave behind.
+ *
+ * @throws {FleetError} `E_USAGE` if the path is unreadable, or is a folder without manifests
+ */
+export async function listInputs(name: string): Promise<string[]> {
+  if (name === "-") return [name];
+  try {
+    if (!(await Deno.stat(name)).isDirectory) return [name];
+    const found: string[] = [];
+    for await (const entry of Deno.readDir(name)) {
+      if (!entry.isDirectory && MANIFEST_NAME_REGEXP.test(entry.name)) found.push(join(name, entry.name));
+    }
+    if (found.length > 0) return found.sort();
+  } catch (error) {
+    throw new FleetError(`Cannot read ${name}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+  }
+  throw new FleetError(`Cannot apply ${name}: the folder has no .yaml, .yml or .json file`, { code: "E_USAGE" });
+}
+
+/**
+ * Reads at most one byte more than the limit, so that the caller can detect an oversized file.
+ *
+ * @throws {FleetError} `E_USAGE` if the file is unreadable
+ */
+export async function readInput(file: string): Promise<Uint8Array> {
+  if (file === "-") return await readBounded(Deno.stdin);
+  try {
+    using opened = await Deno.open(file, { read: true });
+    return await readBounded(opened);
+  } catch (error) {
+    throw new FleetError(`Cannot read ${file}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+  }
+}
+
+async function readBounded(source: { read(buffer: Uint8Array): Promise<number | null> }): Promise<Uint8Array> {
+  const buffer = new Uint8Array(MANIFEST_MAX_BYTES + 1);
+  let length = 0;
+  while (length < buffer.length) {
+    const count = await source.read(buffer.subarray(length));
+    if (count === null) break;
+    length += count;
+  }
+  return buffer.slice(0, length);
+}
