@@ -27,18 +27,18 @@ export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArti
 export function inspectionProblem({ kind, agents }: Inspection): string | undefined {
   if (agents.length === 0) return `the ${kind} has no agent for any architecture`;
   const refused = agents.filter(({ problem }) => problem !== undefined).map(({ arch }) => arch);
-  return refused.length === 0 ? undefined : `${refused.join(" and ")} devices would refuse it`;
+  return refused.length === 0 ? undefined : `${refused.join(" and ")} devices would reject it`;
 }
 
 const COLUMNS: readonly Column<InspectedAgent>[] = [
   { title: "ARCH", cell: ({ arch }) => arch },
-  { title: "FORM", cell: ({ form = "-" }) => form },
+  { title: "BUILD", cell: ({ form = "-" }) => form },
   { title: "VERSION", cell: ({ version = "-" }) => version },
   { title: "SIZE", align: "right", cell: ({ sizeBytes }) => sizeBytes === undefined ? "-" : byteSize(sizeBytes) },
   {
     title: "DEVICE",
     cell: ({ problem }) =>
-      problem === undefined ? { text: "accepts it", tone: "good" } : { text: "refuses it", tone: "bad" },
+      problem === undefined ? { text: "accepts it", tone: "good" } : { text: "rejects it", tone: "bad" },
   },
   { title: "SHA256", cell: ({ sha256 = "-" }) => sha256 },
 ];
@@ -58,7 +58,7 @@ export function renderInspection(reference: string, inspection: Inspection, layo
   const table = agents.length === 0 ? "" : `\n${renderTable(COLUMNS, agents, layout)}`;
   const why = problems.length === 0
     ? ""
-    : `\n${layout.paint("Why a device refuses it:", "strong")}\n${problems.join("")}`;
+    : `\n${layout.paint("Why a device rejects it:", "strong")}\n${problems.join("")}`;
   return renderFields(fields, layout.paint) + table + why + entryText(releaseArtifacts(agents), layout);
 }
 
@@ -78,7 +78,7 @@ export interface Pushed {
 export function renderPushed({ reference, version, plan, result, artifacts }: Pushed, layout: Layout): string {
   const rows: readonly Column<PushPlan["agents"][number]>[] = [
     { title: "ARCH", cell: ({ arch }) => arch },
-    { title: "FORM", cell: ({ form }) => form },
+    { title: "BUILD", cell: ({ form }) => form },
     { title: "SIZE", align: "right", cell: ({ file }) => byteSize(file.sizeBytes) },
     { title: "UPLOAD", cell: ({ file }) => result.sent.has(file.sha256) ? "sent" : "skipped" },
     { title: "FILE", cell: ({ file }) => file.path, cuttable: true },

@@ -66,10 +66,10 @@ const INSPECTION: Inspection = {
   ],
 };
 
-Deno.test("an inspection is shown with why a device refuses it, and what a release says of the rest", async () => {
+Deno.test("an inspection is shown with why a device rejects it, and what a release says of the rest", async () => {
   const text = renderInspection(TAGGED, INSPECTION, LAYOUT);
   await assertGolden("fleetctl/artifact_inspect.txt", text);
-  assertEquals(inspectionProblem(INSPECTION), "aarch64 devices would refuse it");
+  assertEquals(inspectionProblem(INSPECTION), "aarch64 devices would reject it");
   assertEquals(inspectionProblem({ ...INSPECTION, agents: [] }), "the index has no agent for any architecture");
   assertEquals(releaseArtifacts(INSPECTION.agents).map(({ arch }) => arch), ["x86_64"]);
 });

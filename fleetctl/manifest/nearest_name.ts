@@ -1,14 +1,11 @@
 /**
- * Guesses which known name a person meant.
+ * Suggestions for mistyped names.
  *
  * @module
  */
 
 /**
- * The known name that is nearest to a mistyped one, or undefined when none is near.
- *
- * @param name What was written
- * @param known What could have been meant
+ * The closest known name, or undefined when none is close.
  *
  * @example
  * ```ts
@@ -30,7 +27,7 @@ export function nearestName(name: string, known: readonly string[]): string | un
   return nearest;
 }
 
-/** Upper case, hyphens and underscores are how the same name is spelt elsewhere. */
+/** Ignores case, hyphens and underscores, so that other naming styles match. */
 function plain(name: string): string {
   return name.slice(0, 64).toLowerCase().replaceAll(/[-_]/g, "");
 }

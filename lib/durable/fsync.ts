@@ -8,7 +8,7 @@
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { SYNC_BEHIND_BYTES } from "../../contracts/limits.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
-import { splitPath } from "./replace_file.ts";
+import { splitPath } from "./path.ts";
 
 function fsyncError(what: string, cause: unknown): FleetError {
   return new FleetError(`Cannot guarantee durability: ${what}: ${errorText(cause)}`, {

@@ -11,6 +11,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { TEMP_NAME_TRIES_MAX } from "../../contracts/limits.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
+import { joinPath, splitPath } from "./path.ts";
 
 /** How a file is replaced. */
 export interface ReplaceFileOptions {
@@ -157,16 +158,6 @@ const TEMP_NAME_REGEXP = /^\.(.+)\.[0-9a-f]{16}\.tmp$/;
 /** The default {@link TempSuffix}: 64 random bits. */
 export function randomSuffix(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(8)), (byte) => byte.toString(16).padStart(2, "0")).join("");
-}
-
-/** Splits an absolute path into directory and name. */
-export function splitPath(path: string): { directory: string; name: string } {
-  const slash = path.lastIndexOf("/");
-  return { directory: slash <= 0 ? "/" : path.slice(0, slash), name: path.slice(slash + 1) };
-}
-
-export function joinPath(directory: string, name: string): string {
-  return directory === "/" ? `/${name}` : `${directory}/${name}`;
 }
 
 /** A temporary path beside a target. */

@@ -2,15 +2,8 @@ import { assert, assertEquals, assertMatch, assertNotEquals, assertRejects } fro
 import { isFleetError } from "../../contracts/errors.ts";
 import { TEMP_NAME_TRIES_MAX } from "../../contracts/limits.ts";
 import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
-import {
-  joinPath,
-  randomSuffix,
-  removeStaleTemps,
-  replaceFile,
-  replaceFileWith,
-  splitPath,
-  tempPath,
-} from "./replace_file.ts";
+import { joinPath, splitPath } from "./path.ts";
+import { randomSuffix, removeStaleTemps, replaceFile, replaceFileWith, tempPath } from "./replace_file.ts";
 
 const CONTENT = new TextEncoder().encode("new");
 

@@ -8,7 +8,7 @@ import { bounded } from "../../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES, BINARIES_SHOWN_MAX } from "../../contracts/limits.ts";
 import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import type { FileSystem, LinkedFileSystem } from "../../lib/durable/file_system.ts";
-import { joinPath, splitPath } from "../../lib/durable/replace_file.ts";
+import { joinPath, splitPath } from "../../lib/durable/path.ts";
 import { digestFile } from "../../lib/sha256_stream.ts";
 
 type Selection =

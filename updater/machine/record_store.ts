@@ -12,7 +12,8 @@ import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { errnoError, type FileSystem } from "../../lib/durable/file_system.ts";
 import { makeDirectoryDurably, syncDirectory, syncFile } from "../../lib/durable/fsync.ts";
 import { decodeJournal, encodeJournal } from "../../lib/durable/journal_codec.ts";
-import { removeStaleTemps, renameDurably, replaceFile, splitPath } from "../../lib/durable/replace_file.ts";
+import { splitPath } from "../../lib/durable/path.ts";
+import { removeStaleTemps, renameDurably, replaceFile } from "../../lib/durable/replace_file.ts";
 
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
