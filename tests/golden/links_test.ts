@@ -27,7 +27,7 @@ Deno.test("every link in the docs leads to a file and a heading that exist", () 
 });
 
 const PATH_REGEXP =
-  /(?<![\w/.-])(?:agent|contracts|docs|fleet|fleetctl|lib|operator|tests|updater)\/(?:[\w/-]+\.(?:ts|md|txt)\b(?:#[\w-]+)?|[\w/]+\/(?=`))/g;
+  /(?<![\w/.-]|\]\()(?:agent|contracts|docs|fleet|fleetctl|lib|operator|tests|updater)\/(?:[\w/-]+\.(?:ts|md|txt)\b(?:#[\w-]+)?|[\w/]+\/(?=`))/g;
 
 Deno.test("every path that docs, messages and comments mention exists", () => {
   const texts = paths.filter((path) => /\.(?:md|ts|sh|service)$/.test(path) && !/^tests\/|_test\.ts$/.test(path));
