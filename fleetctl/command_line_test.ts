@@ -151,7 +151,7 @@ Deno.test("fleetctl gives help with examples, and the version", async () => {
   for (const [code, meaning] of EXIT_MEANINGS) assert(root.text.includes(`${code}  ${meaning}`), meaning);
 });
 
-Deno.test("fleetctl knows every name of every kind, and helps with those that nobody knows", async () => {
+Deno.test("fleetctl accepts every name of every kind, and suggests one for a typo", async () => {
   for (const kind of RESOURCE_KINDS) {
     for (const name of namesOfKind(kind)) {
       const { out } = await runLine(await MemoryFleet.open(), `get ${name.toUpperCase()} -o json`);

@@ -87,7 +87,7 @@ Deno.test("get takes names, labels and formats", async () => {
   assertEquals([single.kind, single.metadata.name, single.status.agentVersion], ["Device", "device-1", "1.1.0"]);
 });
 
-Deno.test("get tells names that do not exist, with the nearest one, and shows the others", async () => {
+Deno.test("get reports missing names with a suggestion, and shows the rest", async () => {
   const fleet = await sampleFleet();
   const { code, out, err } = await runLine(fleet, "get devices device-1 devise-2 -o name");
   assertEquals([code, out], [3, "device/device-1\n"]);
@@ -148,7 +148,7 @@ const reads = (text: string): Partial<FleetctlWorld> => ({
   readInput: () => Promise.resolve(new TextEncoder().encode(text)),
 });
 
-Deno.test("apply tells what it did, and a dry run what it would do", async () => {
+Deno.test("apply reports what it did, and a dry run what it would do", async () => {
   const fleet = await sampleFleet();
   const preview = await runLine(fleet, "apply -f x.yaml --dry-run", reads(DEVICE_FILE));
   assertEquals(
@@ -182,7 +182,7 @@ Deno.test("apply applies nothing when any document is wrong, and needs no connec
   assertEquals((await fleet.store.get("Device", "device-4"))?.spec.groups, []);
 });
 
-Deno.test("apply says how far it came when an error stops it", async () => {
+Deno.test("apply reports its progress when an error stops it", async () => {
   const fleet = await sampleFleet();
   const { access } = fleet;
   let writes = 0;
@@ -214,7 +214,7 @@ Deno.test("delete deletes, and says what comes back", async () => {
   assertEquals((await runLine(fleet, "delete release agent-1-1 --ignore-not-found")).code, 0);
 });
 
-Deno.test("delete knows what it has deleted, whether a write without an answer happened or not", async () => {
+Deno.test("delete reports the right result after an unanswered write", async () => {
   for (const lost of ["applied", "not-applied"] as const) {
     const fleet = await sampleFleet();
     fleet.bus.loseNextAnswer = lost;
@@ -294,7 +294,7 @@ Deno.test("a closed output ends a command quietly", async () => {
   assertEquals(terminal.stderr, "");
 });
 
-Deno.test("a server that cannot be reached is told with where it was looked for and what to do", async () => {
+Deno.test("an unreachable server is reported with its address and a hint", async () => {
   const fleet = await MemoryFleet.open();
   const why = "Cannot connect to NATS at 127.0.0.1:4222: Connection refused (os error 111)";
   const { code, err } = await runLine(fleet, "get devices", {

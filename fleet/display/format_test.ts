@@ -19,7 +19,7 @@ Deno.test("age() changes its unit when two of the next one are full", () => {
   for (const [spanMs, expected] of cases) assertEquals(age(spanMs), expected, `${spanMs} ms`);
 });
 
-Deno.test("ageOf() shows a dash for what is no time", () => {
+Deno.test("ageOf() shows a dash for an invalid time", () => {
   assertEquals(ageOf(undefined, 0), "-");
   assertEquals(ageOf("soon", 0), "-");
   assertEquals(ageOf("1970-01-01T00:00:00.000Z", 60_000), "60s");

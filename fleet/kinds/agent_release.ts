@@ -80,8 +80,8 @@ spec:
 function revisionWarnings({ revision }: AgentReleaseSpec, stored: AgentReleaseSpec | undefined): string[] {
   if (stored === undefined || revision >= stored.revision) return [];
   return [
-    `spec.revision goes back from ${stored.revision} to ${revision}, so devices that failed at that revision will not ` +
-    "retry; omit the field to keep the value set by 'fleetctl release retry'",
+    `spec.revision goes back from ${stored.revision} to ${revision}, so devices that failed at that revision will ` +
+    "not retry; omit the field to keep the value set by 'fleetctl release retry'",
   ];
 }
 

@@ -10,7 +10,7 @@ const state = (status: Partial<AgentReleaseStatus> | undefined, paused = false) 
   return releaseState(status === undefined ? sample : { ...sample, status: sampleReleaseStatus(status) });
 };
 
-Deno.test("releaseState() names what a release is about", () => {
+Deno.test("releaseState() summarises a release", () => {
   assertEquals(state(undefined), "New");
   assertEquals(state({}), "NoTargets");
   assertEquals(state({ targets: 3, current: 3 }), "Complete");
@@ -52,7 +52,7 @@ Deno.test("pendingCount() and problemText() add up what the counts leave", () =>
   assertEquals(problemText(sampleReleaseStatus()), undefined);
 });
 
-Deno.test("releaseAdvice() tells who waits for a resume, and who has nothing to do", () => {
+Deno.test("releaseAdvice() covers new, empty and paused releases", () => {
   const advise = (status: Partial<AgentReleaseStatus> | undefined, paused = false) => {
     const sample = release({ name: "r", paused });
     const whole = status === undefined ? sample : { ...sample, status: sampleReleaseStatus(status) };

@@ -71,7 +71,7 @@ const STATE_TONES: Readonly<Record<string, Tone>> = {
   NoRelease: "faint",
 };
 
-/** The phase of a running upgrade, or else the state relative to the release. Uses wire values, which are searchable. */
+/** The phase of a running upgrade, or else the state relative to the release. Both are searchable wire values. */
 export function deviceState({ status }: Device): Cell | undefined {
   const { quarantined, upgrade, desiredReason } = status ?? {};
   if (quarantined) return toned("Quarantined", "bad");

@@ -56,12 +56,12 @@ function upgrade(changes: Partial<DeviceUpgrade> = {}): DeviceUpgrade {
 const codes = (...args: Parameters<typeof view>) => deviceAdvice(view(...args)).map(({ code }) => code);
 const text = (...args: Parameters<typeof view>) => JSON.stringify(deviceAdvice(view(...args)));
 
-Deno.test("deviceAdvice() is silent about a device that is well", () => {
+Deno.test("deviceAdvice() is empty for a healthy device", () => {
   assertEquals(codes({ desiredReason: "UpToDate", desiredRelease: "r" }), []);
   assertEquals(codes({ desiredReason: "Upgrading", desiredRelease: "r", upgrade: upgrade({ phase: "starting" }) }), []);
 });
 
-Deno.test("deviceAdvice() knows a way out of every reason but those that are well", () => {
+Deno.test("deviceAdvice() covers every unhealthy reason", () => {
   const well = new Set(["UpToDate", "Upgrading", "Pending", "Quarantined", "SharedId"]);
   for (const desiredReason of DESIRED_REASONS) {
     const found = codes({ desiredReason, desiredRelease: "r", tiedReleases: ["a", "b"] });
@@ -75,7 +75,7 @@ Deno.test("deviceAdvice() says that two machines have one id, whatever else is w
   assert(text(shared).includes("fleetctl device confirm"));
 });
 
-Deno.test("deviceAdvice() knows what to do about every step that a start can wait at", () => {
+Deno.test("deviceAdvice() covers every startup step", () => {
   for (const step of READINESS_STEPS) {
     const advice = deviceAdvice(view({ step, blocked: "it waits" }));
     if (step === "ready") assertEquals(advice.map(({ code }) => code), ["Blocked"]);
@@ -98,7 +98,7 @@ Deno.test("deviceAdvice() puts what needs a visit first", () => {
   assert(text(status).includes("fleet-updater repair"));
 });
 
-Deno.test("deviceAdvice() sends a failure of each class to whoever can mend it", () => {
+Deno.test("deviceAdvice() gives different steps for each failure class", () => {
   const failed = (failureClass: DeviceUpgrade["failureClass"]) => ({
     desiredRelease: "r",
     desiredReason: "Failed",
@@ -113,7 +113,7 @@ Deno.test("deviceAdvice() sends a failure of each class to whoever can mend it",
   assertEquals(codes({ ...failed("version"), desiredReason: "RolledBack" }), ["RolledBack"]);
 });
 
-Deno.test("deviceAdvice() tells of silence with the exact age of the last heartbeat", () => {
+Deno.test("deviceAdvice() reports the age of a silent device's last heartbeat", () => {
   const heartbeat = { kind: "value", value: sampleHeartbeat("d1"), receivedAtMs: FLEET_NOW_MS - 200_000 } as const;
   assert(text({ liveness: "Stale" }, { heartbeat }).includes("last heartbeat 3m ago"));
   assert(
@@ -139,7 +139,7 @@ Deno.test("deviceAdvice() reads the vitals at their limits", () => {
   assertEquals([with_({ loginInClear: false }), with_({ loginInClear: true })], [[], ["LoginInClear"]]);
 });
 
-Deno.test("deviceAdvice() worries about an attempt that an online device does not take", () => {
+Deno.test("deviceAdvice() reports an attempt that an online device ignores", () => {
   const attempt = {
     schema: 1,
     attemptId: "00000000-0000-4000-8000-0000000000a1",
@@ -162,7 +162,7 @@ Deno.test("deviceAdvice() worries about an attempt that an online device does no
   ]);
 });
 
-Deno.test("deviceAdvice() tells a device that nobody has looked at", () => {
+Deno.test("deviceAdvice() reports a device without a status", () => {
   assertEquals(codes(null), ["NoStatus"]);
 });
 
@@ -186,7 +186,7 @@ function adviceFor(reason: DeploymentReason): { readonly problem: string; readon
   return { problem: advice?.problem ?? "", step: advice?.steps[0] };
 }
 
-Deno.test("workloadAdvice() names the setting, the agent, the document or the secret, where a look at Podman is no help", () => {
+Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix", () => {
   const cases: readonly [DeploymentReason, string, boolean][] = [
     [
       "PodmanDisabled",

@@ -1,6 +1,7 @@
 /**
- * The registry of resource kinds. To add a kind, write its definition in this folder and list it here. The store then
- * accepts it, and `fleetctl get`, `watch`, `describe`, `apply` and `delete` work on it.
+ * The registry of resource kinds. To add a kind, declare its type in `RESOURCE_KINDS` and `ResourceOf`, write its
+ * definition in this folder, and list it here. The store then accepts it, and `fleetctl get`, `watch`, `describe`,
+ * `apply` and `delete` work on it.
  *
  * @module
  */

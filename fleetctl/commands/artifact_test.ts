@@ -1,6 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PUSH_FILES_MAX } from "../../contracts/limits.ts";
-import { parseLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
+import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
 
 const REFERENCE = "oci://registry.example/fleet/agent:1.5.0";
 
@@ -14,7 +15,7 @@ Deno.test("artifact push accepts files, then the reference", async () => {
   assertEquals((await parseLine(`artifact push a b ${REFERENCE} --agent-version 1.5.0 ${options}`)).kind, "run");
 });
 
-Deno.test("artifact push: wrong lines say what is wanted", async () => {
+Deno.test("artifact push explains invalid arguments", async () => {
   assertStringIncludes(await usageOf(`artifact push a ${REFERENCE}`), "--agent-version");
   assertStringIncludes(await usageOf("artifact push a b --agent-version 1"), "the last argument must be oci://");
   assertStringIncludes(
@@ -49,5 +50,22 @@ Deno.test("the help of each command has examples", async () => {
   for (const command of ["artifact", "artifact push", "artifact inspect"]) {
     const parsed = await parseLine(`${command} --help`);
     assertStringIncludes(parsed.kind === "text" ? parsed.text : "", "Examples:");
+  }
+});
+
+Deno.test("artifact push and inspect report a missing --registry-ca-file before any request", async () => {
+  const script = await Deno.makeTempFile();
+  try {
+    await Deno.writeTextFile(script, "#!/bin/sh\n");
+    for (const command of [`push ${script} ${REFERENCE} --agent-version 1.5.0`, `inspect ${REFERENCE}`]) {
+      const { code, err } = await runLine(
+        await MemoryFleet.open(),
+        `artifact ${command} --registry-ca-file ${script}.pem`,
+      );
+      assertEquals(code, 2, err);
+      assertStringIncludes(err, `${script}.pem`);
+    }
+  } finally {
+    await Deno.remove(script);
   }
 });

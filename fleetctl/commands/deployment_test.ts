@@ -125,7 +125,7 @@ Deno.test("deployments are listed, described and watched", async () => {
   assertEquals(await watching, 0);
 });
 
-Deno.test("deployment devices lists who stands behind a count, with what the device says", async () => {
+Deno.test("deployment devices lists the devices in a phase, with their reports", async () => {
   const fleet = await sampleFleet();
   const all = await devices(fleet);
   await assertGolden("fleetctl/deployment_devices.txt", all.out);
@@ -145,7 +145,7 @@ Deno.test("deployment devices lists who stands behind a count, with what the dev
   assertEquals([missing.code, missing.err], [3, 'fleetctl: deployment "wbe" not found; did you mean web?\n']);
 });
 
-Deno.test("a target that was told another generation is pending, and one without a device is listed", async () => {
+Deno.test("a target on another generation is pending, and a deleted device is still listed", async () => {
   const fleet = await sampleFleet();
   const uid = await fleet.uidOf("web");
   await tell(fleet, "device-1", uid, 2);

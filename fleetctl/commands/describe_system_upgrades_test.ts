@@ -155,7 +155,7 @@ Deno.test("describe device: one that runs comes before a later one that waits; a
   assert(text.includes("second  failed  Expired"), text);
 });
 
-Deno.test("describe device: so many system upgrades are listed, and the others counted", async () => {
+Deno.test("describe device limits the list of system upgrades", async () => {
   for (const [more, isCounted] of [[0, false], [1, true]] as const) {
     const fleet = await oneDevice();
     for (let index = 0; index <= SYSTEM_UPGRADES_LISTED_MAX + more; index++) {
@@ -165,7 +165,7 @@ Deno.test("describe device: so many system upgrades are listed, and the others c
   }
 });
 
-Deno.test("describe device: system upgrades that cannot be read are said to be", async () => {
+Deno.test("describe device reports unreadable system upgrades", async () => {
   const fleet = await oneDevice();
   await fleet.reportAt(BUCKETS.systemUpgradeStatus, systemUpgradeKey("device-1", uidOf(1)), { schema: 1 }, 60_000);
   assert(section(await describe(fleet)).includes("unreadable"));

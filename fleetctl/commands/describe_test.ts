@@ -94,13 +94,13 @@ async function rolledBack(): Promise<MemoryFleet> {
   return fleet;
 }
 
-Deno.test("describe device tells the whole story of a rollback, and what to do next", async () => {
+Deno.test("describe device shows a rollback in full, with advice", async () => {
   const { code, out, err } = await describe(await rolledBack(), "Device", ["device-2"]);
   assertEquals([code, err], [0, ""]);
   await assertGolden("fleetctl/describe_device_rolled_back.txt", out);
 });
 
-Deno.test("describe device gives the same to programs, with the documents as they came", async () => {
+Deno.test("describe device -o json includes the reported documents", async () => {
   const { out } = await describe(await rolledBack(), "Device", ["device-2"], "json");
   const data = JSON.parse(out);
   assertEquals(Object.keys(data), [
@@ -188,7 +188,7 @@ Deno.test("describe release shows the spec, every count and what to do next", as
   ]);
 });
 
-Deno.test("describe tells several one after the other, and which do not exist", async () => {
+Deno.test("describe shows several resources, and reports missing ones", async () => {
   const fleet = await rolledBack();
   const { code, out, err } = await describe(fleet, "Device", ["device-2", "device-3"]);
   assertEquals(code, 3);

@@ -158,7 +158,7 @@ async function releaseDevicesCommand(options: DevicesOptions, context: CommandCo
       { title: "STATE", cell: ({ device }) => deviceState(device) },
       { title: "REASON", cell: ({ device }) => deviceReason(device) },
       { title: "SINCE", cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
-      { title: "ERROR", cuttable: true, cell: ({ device }) => device.status?.upgrade?.error || undefined },
+      { title: "ERROR", cuttable: true, cell: ({ device }) => errorOf(device, name) },
     ],
   });
 }
@@ -173,4 +173,10 @@ export function devicesInPhase(devices: readonly Device[], release: string, phas
 function countedAs({ status }: Device): string | undefined {
   const state = status && targetState(status);
   return state && kebab(state);
+}
+
+/** A device's latest upgrade may belong to another release. That matters only if it left the device quarantined. */
+function errorOf({ status }: Device, release: string): string | undefined {
+  const { releaseName = release, error } = status?.upgrade ?? {};
+  return error && (releaseName === release || status?.quarantined) ? error : undefined;
 }

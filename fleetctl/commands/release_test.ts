@@ -8,6 +8,7 @@ import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
+import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
 import { changeRelease, devicesInPhase, RELEASE_PHASE_NAMES } from "./release.ts";
 
 /** A store in which somebody else does something before each change, a number of times. */
@@ -62,7 +63,7 @@ Deno.test("changeRelease() raises the revision once for two retries at once", as
   assertEquals((await release())?.spec.revision, 2);
 });
 
-Deno.test("changeRelease() tells a release that is not there, or goes meanwhile", async () => {
+Deno.test("changeRelease() reports a missing or concurrently deleted release", async () => {
   const { store } = await withRelease();
   assertEquals(await changeRelease(store, "nobody", "pause"), { kind: "missing" });
   const gone = contended(store, 1, () => store.delete("AgentRelease", "r"));
@@ -144,4 +145,15 @@ Deno.test("the list behind a count has as many devices as the operator counts, w
 
 Deno.test("every count has a list, and every list a count", () => {
   assertEquals([...RELEASE_PHASE_NAMES].sort(), ["targets", ...TARGET_STATES.map(kebab)].sort());
+});
+
+Deno.test("release devices shows a device's error only under the release that caused it", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.release("r");
+  for (const releaseName of ["r", "other"]) {
+    const times = { startedAt: ago(0), updatedAt: ago(0) };
+    const upgrade = { ...times, phase: "failed", releaseName, error: `error-of-${releaseName}` } as const;
+    await fleet.device(releaseName, [], sampleDeviceStatus({ desiredRelease: "r", upgrade }));
+  }
+  assertEquals((await runLine(fleet, "release devices r")).out.match(/error-of-\w+/g)?.join(), "error-of-r");
 });

@@ -4,7 +4,7 @@ import { planDocuments } from "../../fleet/tasks/plan.ts";
 import { taskRun } from "../../tests/fakes/task_samples.ts";
 import { targetsOfRun } from "./task_devices.ts";
 
-Deno.test("targetsOfRun(): who was released is known by the run's own count when nothing is left of its intents", () => {
+Deno.test("targetsOfRun() falls back on the released count once the intents have expired", () => {
   const statesOf = (released: number) => {
     const counts = { targets: 3, canaries: 1, released, succeeded: 0, failed: released, incapable: 0 };
     const status: TaskRunStatus = { phase: "Failed", reason: "DeadlineExceeded", ...counts };

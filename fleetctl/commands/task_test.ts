@@ -20,7 +20,7 @@ import { taskDevicesCommand } from "./task_devices.ts";
 const CAPABLE = ["https", "AptFullUpgradeV1"];
 const SPEC = runSpec({ targetSelector: { matchLabels: { site: "lab" } }, deadlineSeconds: 21_600 });
 
-/** Devices of every kind that a preview tells of. */
+/** One device for each category of the preview. */
 async function sampleFleet(): Promise<MemoryFleet> {
   const fleet = await MemoryFleet.open();
   const lab = { site: "lab" };
@@ -115,7 +115,7 @@ async function run(fleet: MemoryFleet, changes: Record<string, unknown> = {}, an
   return { code, terminal };
 }
 
-Deno.test("task run --dry-run: targets, canaries, who is away and who is left out, and what it would do", async () => {
+Deno.test("task run --dry-run shows targets, canaries, and offline and left-out devices", async () => {
   const fleet = await sampleFleet();
   const { terminal } = await run(fleet, { dryRun: true });
   await assertGolden("fleetctl/task_run_dry_run.txt", terminal.stdout);
@@ -132,7 +132,7 @@ Deno.test("task run --dry-run: targets, canaries, who is away and who is left ou
   });
 });
 
-Deno.test("task run: no canaries are told loudly, and no targets too", async () => {
+Deno.test("task run warns when there are no canaries or no targets", async () => {
   const fleet = await sampleFleet();
   const without = await run(fleet, {
     dryRun: true,
@@ -197,9 +197,9 @@ async function apply(
   return { code, terminal };
 }
 
-Deno.test("apply: a new run is shown and asked about as by task run, and nothing is applied without a yes", async () => {
+Deno.test("apply previews and confirms a new task before it applies anything", async () => {
   const fleet = await sampleFleet();
-  // In the same file, and first: device-5 becomes a target by it.
+  // This comes first in the same file, and makes device-5 a target.
   const device = JSON.stringify({
     apiVersion: "fleet.nationtech.io/v1alpha1",
     kind: "Device",
@@ -220,7 +220,7 @@ Deno.test("apply: a new run is shown and asked about as by task run, and nothing
   assertEquals(terminal.questions, ["Upgrade and reboot 4 devices?"]);
   assert(terminal.stdout.startsWith("taskrun/upgrade-lab\n  Targets:     4 devices (device-1,"), terminal.stdout);
   assert(terminal.stdout.endsWith("device/device-5 configured\ntaskrun/upgrade-lab created\n"), terminal.stdout);
-  // It is there: nothing would start.
+  // The task exists now, so nothing would start.
   assertEquals((await apply(fleet, files)).terminal.stdout.split("\n")[0], "device/device-5 unchanged");
 });
 
@@ -285,7 +285,7 @@ Deno.test("task devices: the list behind every count, and by reason", async () =
   assertEquals(await names("canaries"), "1");
   assertEquals(await names("released"), "1,2,3");
   assertEquals(await names("succeeded"), "1");
-  // A run that ended for its deadline counts whom it waited for as failed.
+  // After a missed deadline, unfinished devices count as failed.
   assertEquals(await names("failed"), "2,3");
   assertEquals(await names("failed", { reason: "DiskFull" }), "2");
   assertEquals(await names("running"), "3");
@@ -297,7 +297,7 @@ Deno.test("task devices: the list behind every count, and by reason", async () =
   ]);
 });
 
-Deno.test("task devices: who was left out has a name and a reason, with a frozen plan and without", async () => {
+Deno.test("task devices lists left-out devices with their reasons, with or without a plan", async () => {
   const { fleet, uid } = await fleetAfterRun();
   // The operator that planned it wrote no list.
   assert((await devices(fleet, "targets", { output: "table" })).err.includes("1 device left out"));
@@ -330,7 +330,7 @@ async function history(fleet: MemoryFleet, names: string[] = [], output: "table"
   return { code, out: terminal.stdout, err: terminal.stderr };
 }
 
-Deno.test("task history: what became of tasks, the latest first, deleted ones included", async () => {
+Deno.test("task history lists finished and deleted tasks, newest first", async () => {
   const fleet = await MemoryFleet.open();
   assertEquals(await history(fleet), { code: 0, out: "", err: "fleetctl: no task has finished yet\n" });
   const put = async (index: number, changes: Record<string, unknown>, agoMs: number) => {

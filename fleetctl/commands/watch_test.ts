@@ -44,7 +44,7 @@ async function setStatus(
   await fleet.store.replaceStatus("Device", name, sampleDeviceStatus(changes), stored?.metadata.resourceVersion ?? "");
 }
 
-Deno.test("watch shows what is there, then a line for every change, and ends well", async () => {
+Deno.test("watch lists resources, prints each change, and exits with 0", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("device-2", ["edge"]);
   await fleet.device(
@@ -63,7 +63,7 @@ Deno.test("watch shows what is there, then a line for every change, and ends wel
   await assertGolden("fleetctl/watch_devices.txt", terminal.stdout);
 });
 
-Deno.test("watch follows names and labels only; who loses a label leaves", async () => {
+Deno.test("watch filters by name and label, and drops a resource that loses its label", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("a", [], undefined, { site: "lab" });
   await fleet.device("b", [], undefined, { site: "lab" });
@@ -86,7 +86,7 @@ Deno.test("watch follows names and labels only; who loses a label leaves", async
   ]);
 });
 
-Deno.test("watch shows nothing twice after a lost connection, and tells of it", async () => {
+Deno.test("watch reports a lost connection and repeats nothing afterwards", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("a", []);
   const { terminal, end } = watch(fleet, "Device", { output: "name" });

@@ -5,7 +5,7 @@ import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
 import { RUN_ID } from "../../tests/fakes/task_samples.ts";
 import { readIntents } from "./read_buckets.ts";
 
-Deno.test("readIntents(): removed ones are known, and a server that is away is an error", async () => {
+Deno.test("readIntents() includes removed intents, and fails if the server is down", async () => {
   const fleet = await MemoryFleet.open();
   const bucket = await fleet.bus.bucket(BUCKETS.systemUpgradeIntent);
   const [stands, removed] = [systemUpgradeKey("d1", RUN_ID), systemUpgradeKey("d2", RUN_ID)];

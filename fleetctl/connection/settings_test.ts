@@ -41,7 +41,7 @@ Deno.test("connectionSettings() prefers options to variables to the file", () =>
   assertEquals(settings({ timeoutSeconds: 3 }).timeoutMs, 3_000);
 });
 
-Deno.test("connectionSettings() takes the way to log in from one place", () => {
+Deno.test("connectionSettings() takes the login method from one source", () => {
   const environment = { FLEETCTL_USER: "u", FLEETCTL_PASSWORD_FILE: "/p" };
   assertEquals(settings({}, environment).auth, { kind: "password", user: "u", password: { file: "/p" } });
   assertEquals(settings({ user: "me" }, environment).auth, { kind: "password", user: "me", password: { file: "/p" } });
@@ -60,7 +60,7 @@ Deno.test("connectionSettings() refuses what contradicts itself, and says what t
   );
 });
 
-Deno.test("connectionSettings() refuses servers that are none, and secrets in them without repeating them", () => {
+Deno.test("connectionSettings() rejects invalid URLs, without quoting their secrets", () => {
   assertEquals(problem({ servers: ["http://a"] }), "--server: expected nats:// or tls://, got http://");
   assertEquals(problem({ servers: ["nats://a b:c"] }), "--server: expected a NATS URL such as nats://127.0.0.1:4222");
   assertEquals(problem({ servers: [","] }), "--server: expected 1 to 16 servers, got 0");

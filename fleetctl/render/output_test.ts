@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { yamlText } from "./output.ts";
 import { parse } from "yaml";
 
-Deno.test("yamlText() is read back as it was, by readers of both versions", () => {
+Deno.test("yamlText() round-trips in YAML 1.1 and 1.2", () => {
   const value = {
     version: "1.10",
     flag: "yes",
@@ -21,7 +21,7 @@ Deno.test("yamlText() is read back as it was, by readers of both versions", () =
   assertEquals(text.includes('flag: "yes"'), true);
 });
 
-Deno.test("yamlText() writes controls out and still means them", () => {
+Deno.test("yamlText() escapes control characters without changing the value", () => {
   const value = { error: "\u001b[31m\u009b\u202e\n\ttail", "k\u202e": "\ud800".slice(0, 0) };
   const text = yamlText(value);
   assertEquals(parse(text), value);

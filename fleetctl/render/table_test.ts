@@ -49,7 +49,7 @@ Deno.test("renderTable() colours cells without moving columns", () => {
   assertEquals(stripped, renderTable(COLUMNS, ROWS, { width: null, paint: plainPaint }));
 });
 
-Deno.test("renderTable() writes controls of a cell out", () => {
+Deno.test("renderTable() escapes control characters", () => {
   const text = renderTable(COLUMNS, [{ name: "x", count: 0, error: "\u001b[2J" }], { width: null, paint: plainPaint });
   assertEquals(text.split("\n")[1], "x         0  \\u001b[2J");
 });

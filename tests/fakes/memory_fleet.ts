@@ -69,7 +69,7 @@ export class MemoryFleet {
   readonly store: EmbeddedStore;
   readonly access: FleetAccess;
   readonly #broker: MemoryBroker;
-  /** Told of stored documents that cannot be read. */
+  /** Called for each unreadable stored document. */
   onMalformed: EmbeddedStoreOptions["onMalformed"];
   #receivedAtMs = FLEET_NOW_MS;
 

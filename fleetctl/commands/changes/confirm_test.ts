@@ -38,7 +38,7 @@ async function remove(fleet: MemoryFleet, kind: ResourceKind, name: string, aske
   return terminal;
 }
 
-Deno.test("whoever deletes a release is told that another one takes its devices over", async () => {
+Deno.test("deleting a release asks first if another release would take over", async () => {
   const fleet = await openFleet();
   const error = await assertRejects(() => remove(fleet, "AgentRelease", "newest", { answer: false }), FleetError);
   assertEquals([error.code, (await fleet.store.list("AgentRelease")).length], ["E_NOT_CONFIRMED", 2]);
@@ -70,7 +70,7 @@ Deno.test("a dry run says what a deletion would do, and deletes nothing", async 
   assertEquals([(await fleet.store.list("Device")).length, (await fleet.store.list("AgentRelease")).length], [2, 2]);
 });
 
-Deno.test("a release that is resumed or retried says on how many devices it begins", async () => {
+Deno.test("resume and retry say how many devices would upgrade", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.release("r", { paused: true });
   await fleet.device("d1", ["edge"], sampleDeviceStatus());

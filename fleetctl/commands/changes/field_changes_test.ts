@@ -26,7 +26,7 @@ Deno.test("fieldChanges() names what is changed, added and removed", () => {
   );
 });
 
-Deno.test("fieldChanges() compares artifacts by architecture and form, not by place", () => {
+Deno.test("fieldChanges() matches artifacts by architecture and build type, not by position", () => {
   const before = { artifacts: [artifact("x86_64", "a"), artifact("aarch64", "b")] };
   assertEquals(lines(before, { artifacts: [artifact("aarch64", "b"), artifact("x86_64", "a")] }), []);
   assertEquals(lines(before, { artifacts: [artifact("aarch64", "c")] }), [
@@ -44,7 +44,7 @@ Deno.test("fieldChanges() shows a whole value where the types differ", () => {
   assertEquals(lines(undefined, { a: 1 }), ['+ spec: {"a":1}']);
 });
 
-Deno.test("fieldChanges() compares containers by name, and tells when their order changes", () => {
+Deno.test("fieldChanges() matches containers by name, and reports reordering", () => {
   const container = (name: string, image: string, more: object = {}) => ({ name, image, ...more });
   const workload = (...containers: unknown[]) => ({ podmanV0: { containers } });
   const before = workload(container("app", "r/app:1", { env: { A: "1" } }), container("db", "r/db:1"));

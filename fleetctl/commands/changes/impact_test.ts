@@ -88,7 +88,7 @@ Deno.test("previewApply() counts devices that are taken from another release, an
   assertEquals([leaves.releases[0]?.targets, leaves.releases[0]?.lost], [1, 7]);
 });
 
-Deno.test("previewApply() tells a paused release, and one that is retried, from one that is written", () => {
+Deno.test("previewApply() accounts for paused and retried releases", () => {
   const state = { devices: FLEET, deployments: [], releases: [release({ name: "r", paused: true })] };
   const paused = preview([input()], state).impact.releases[0];
   assertEquals([paused?.wouldUpgrade, paused?.others.Paused], [0, 2]);
@@ -98,7 +98,7 @@ Deno.test("previewApply() tells a paused release, and one that is retried, from 
   assertEquals([retried.releases[0]?.others.Failed, retried.newAttempts], [undefined, 1]);
 });
 
-Deno.test("previewApply() tells for each device what would decide for it", () => {
+Deno.test("previewApply() shows each device's release before and after", () => {
   const inputs: ManifestInput[] = [
     { kind: "Device", name: "d9", spec: { groups: ["edge"] } },
     { kind: "Device", name: "d1", spec: { groups: [] } },
@@ -180,7 +180,7 @@ Deno.test("previewApply() counts on how many devices containers would change, by
   ]);
 });
 
-Deno.test("previewApply() counts no change where the agent runs no containers, or does not know all of it", () => {
+Deno.test("previewApply() counts no change where Podman is disabled or the agent is too old", () => {
   const devices = [
     device("old", ["edge"]),
     device("disabled", ["edge"], { workloads: { enabled: false, schema: 2 } }),

@@ -31,7 +31,7 @@ function changesOf(plan: ReturnType<typeof planApply>): string[] {
   return plan.result.changes.map(fieldChangeText);
 }
 
-Deno.test("planApply() creates what is not there, with defaults and the label that is set by itself", () => {
+Deno.test("planApply() creates a missing resource, with defaults and forced labels", () => {
   const plan = planApply(INPUT, null);
   assert(plan.result.action === "created");
   assertEquals([plan.wanted.spec.revision, plan.wanted.spec.paused], [1, false]);
@@ -59,7 +59,7 @@ Deno.test("planApply() keeps labels where the document has none, and replaces th
   ]);
 });
 
-Deno.test("planApply() refuses a document of another state, but not one whose status has changed only", () => {
+Deno.test("planApply() rejects an outdated document, but ignores status changes", () => {
   const at = (changes: Partial<InputOf<"Device">>) => planApply({ ...DEVICE_INPUT, ...changes }, DEVICE).result.action;
   assertEquals(at({ uid: UID, generation: 2, resourceVersion: "1" }), "unchanged");
   assertEquals(assertThrows(() => at({ generation: 1 }), FleetError).code, "E_CONFLICT");

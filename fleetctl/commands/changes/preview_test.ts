@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FIELD_CHANGE_MAX_CHARS } from "../../../contracts/limits.ts";
+import { FIELD_CHANGE_MAX_CHARS, FLEETCTL_PROBLEMS_MAX } from "../../../contracts/limits.ts";
 import { renderProblems } from "../apply.ts";
 import { plainPaint } from "../../render/terminal.ts";
 import type { FleetImpact } from "./impact.ts";
@@ -35,7 +35,7 @@ Deno.test("renderPreview() shows a changed field whole up to its limit", () => {
   ]);
 });
 
-Deno.test("renderPreview() tells who comes, who goes, who is tied, and who would not upgrade", () => {
+Deno.test("renderPreview() shows gained, lost, tied and unaffected devices", () => {
   const release = { release: "r", targets: 1, wouldUpgrade: 0, others: { Paused: 1 }, gained: 1, lost: 2, tied: 3 };
   const result = { kind: "AgentRelease", name: "r", action: "unchanged", changes: [], warnings: [] } as const;
   assertEquals(
@@ -52,7 +52,7 @@ Deno.test("renderPreview() tells who comes, who goes, who is tied, and who would
   );
 });
 
-Deno.test("renderProblems() writes out controls of a file that somebody else made", () => {
+Deno.test("renderProblems() escapes control characters", () => {
   const problem = {
     file: "f\u001b[2J",
     line: 3,
@@ -67,4 +67,15 @@ Deno.test("renderProblems() writes out controls of a file that somebody else mad
     renderProblems([{ file: "f", path: "", message: "file: has no documents" }]),
     "f: file: has no documents\n",
   );
+});
+
+Deno.test("renderProblems() lists problems up to the limit, and counts the rest", () => {
+  for (const extra of [-1, 0, 1]) {
+    const problems = Array.from(
+      { length: FLEETCTL_PROBLEMS_MAX + extra },
+      () => ({ file: "f", path: "", message: "m" }),
+    );
+    const listed = "f: m\n".repeat(FLEETCTL_PROBLEMS_MAX + Math.min(extra, 0));
+    assertEquals(renderProblems(problems), listed + (extra > 0 ? "and 1 more\n" : ""));
+  }
 });

@@ -24,7 +24,7 @@ function device(changes: Partial<DeviceStatus>): Device {
   return { apiVersion: API_VERSION, kind: "Device", metadata, spec: { groups: [] }, status };
 }
 
-/** What is said of a release, or nothing. */
+/** The error message, if the releases are rejected. */
 function refused(wanted: ReleaseInput[], releases: AgentRelease[], devices: Device[] = []): string {
   const inputs = newBinaries(wanted, releases);
   try {
@@ -36,7 +36,7 @@ function refused(wanted: ReleaseInput[], releases: AgentRelease[], devices: Devi
   }
 }
 
-Deno.test("a version that is released gets no other bytes, under whichever name", () => {
+Deno.test("a released version cannot get another SHA-256, under any release name", () => {
   const message = "release r has 1.1.0 with another SHA-256 for x86_64, script: raise the version (1.1.0+build.2 is " +
     "enough); or, if no device has that binary, delete that release first";
   assertEquals(refused([input({ artifacts: [REBUILT] })], [stored()]), `Cannot apply agentrelease/r: ${message}`);
@@ -44,13 +44,13 @@ Deno.test("a version that is released gets no other bytes, under whichever name"
   assertEquals(refused([input(), input({ artifacts: [REBUILT] }, "s")], []), `Cannot apply agentrelease/s: ${message}`);
 });
 
-Deno.test("a version that runs gets no other bytes, though its release is gone", () => {
+Deno.test("a running version cannot get another SHA-256, even if its release is deleted", () => {
   const message =
     "Cannot apply agentrelease/r: d1 runs 1.1.0 with another SHA-256: raise the version (1.1.0+build.2 is " +
     "enough)";
   assertEquals(refused([input({ artifacts: [REBUILT] })], [], [device({})]), message);
   assertEquals(refused([input()], [], [device({})]), "");
-  // Another version, or another form of it.
+  // Another version, or another build type.
   assertEquals(refused([input({ artifacts: [REBUILT] })], [], [device({ agentVersion: "1.2.0" })]), "");
   assertEquals(refused([input({ artifacts: [REBUILT] })], [], [device({ form: "compiled" })]), "");
 });
@@ -63,7 +63,7 @@ Deno.test("a higher version, another architecture and a renewed URL are taken", 
   assertEquals(refused([input({ artifacts: [renewed] })], [stored()]), "");
 });
 
-Deno.test("a wrong SHA-256 may be corrected once nobody could take it", () => {
+Deno.test("a wrong SHA-256 can be corrected once it has failed on every target", () => {
   const corrected = [input({ artifacts: [REBUILT] })];
   assertEquals(refused(corrected, [stored({ targets: 3, failed: 2, ineligible: 1 })]), "");
   for (const status of [{ targets: 3, failed: 2 }, { targets: 3, failed: 2, current: 1 }, {}]) {

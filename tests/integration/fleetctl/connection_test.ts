@@ -118,7 +118,7 @@ fleetctlTest("ends at once when it is interrupted", async (world) => {
   }
 });
 
-fleetctlTest("trusts an authority of its own when it is named, and says how when it is not", async (world) => {
+fleetctlTest("trusts a private CA given with --ca-file, and suggests the option otherwise", async (world) => {
   const authority = await createTestAuthority();
   const { cert, key } = await authority.issue();
   const [certFile, keyFile, caFile] = await Promise.all([

@@ -132,7 +132,7 @@ function decode(bytes: Uint8Array): string {
 }
 
 /**
- * Runs a test in a world of its own.
+ * Runs a test with its own server.
  *
  * @param name Name of the test, after `fleetctl`
  * @param body The test

@@ -77,7 +77,7 @@ async function tell(tasks: TaskWorld, { agoMs, devices, end, late = [], revoked,
   const { world } = tasks;
   const gate = Promise.withResolvers<void>();
   for (const [id, outcome] of Object.entries(devices)) {
-    // Nobody ends before everybody was released whom the story releases.
+    // No device finishes until all expected devices have been released.
     const script = { outcome: () => outcome, gate: (phase: string) => ENDS.has(phase) ? gate.promise : DONE };
     await tasks.devices([id], script, id.startsWith("c") ? 1 : 0);
   }

@@ -44,7 +44,7 @@ fleetctlTest(
             unasked.err.includes("a task on 3 devices without confirmation: use a terminal, or pass --yes"),
           unasked.err,
         );
-        assert(unasked.out.startsWith("taskrun/from-a-file\n  targets 3 devices: c1, d1, d2\n"), unasked.out);
+        assert(unasked.out.startsWith("taskrun/from-a-file\n  Targets:     3 devices (c1, d1, d2)\n"), unasked.out);
         assertEquals(await fleet.store.list("TaskRun"), []);
         const ran = await world.run([...RUN, "--yes"]);
         assertEquals(ran.code, 0, ran.err);
