@@ -1,6 +1,6 @@
 /**
  * What every resource store does with a kind whose spec never changes, as the CRD's rule `self.spec == oldSelf.spec` has
- * it (DESIGN 3).
+ * it.
  *
  * @module
  */
