@@ -54,7 +54,7 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   readonly #options: SystemUpgradesOptions;
   readonly #runs = new Map<string, Run>();
   #bucket: KvBucket | null = null;
-  #isMirrored = true;
+  #isFollowing = false;
 
   constructor(options: SystemUpgradesOptions) {
     super(systemIntentSource(options.deviceId, options.bus), options);
@@ -62,7 +62,7 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
   }
 
   get isActive(): boolean {
-    return !this.#isMirrored && this.#options.bus.connected;
+    return this.#isFollowing && this.#options.bus.connected;
   }
 
   invalidate(): void {
@@ -73,7 +73,9 @@ export class SystemUpgrades extends IntentReconciler<SystemUpgradeAttempt, Syste
     const status = state?.systemUpgrade;
     const wanted = new Set([status?.runId, ...this.intents.all.map(({ identity }) => identity)]);
     for (const runId of this.#runs.keys()) if (!wanted.has(runId)) this.#runs.delete(runId);
-    this.#isMirrored = status === undefined || await this.#mirror(status);
+    // Cleared first, so that a write that keeps failing is retried at the idle rate.
+    this.#isFollowing = false;
+    if (status !== undefined) this.#isFollowing = !await this.#mirror(status);
     return true;
   }
 

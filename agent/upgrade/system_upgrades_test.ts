@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/errors.ts";
 import { CLOCK_EARLIEST_MS, UPDATER_POLL_IDLE_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { runUid } from "../../tests/fakes/ledger_samples.ts";
 import { FakeSystemDevice, SystemUpgradeLife } from "../../tests/fakes/system_upgrade_harness.ts";
@@ -269,3 +270,23 @@ Deno.test("SystemUpgrades works where an operator that is older has not made the
   await device.untilStatus(1, "checking");
   await life.kill();
 });
+
+Deno.test("SystemUpgrades polls at the idle rate while it cannot publish the end of a run", () =>
+  onDevice(async (device, life) => {
+    const statuses = await life.bus.bucket(BUCKETS.systemUpgradeStatus);
+    const bind = life.bus.bucket.bind(life.bus);
+    life.bus.bucket = (name) => name === statuses.name ? Promise.resolve(statuses) : bind(name);
+    await device.intend(1);
+    await device.untilStatus(1, "checking");
+    statuses.update = () => Promise.reject(new FleetError("the bucket is gone", { code: "E_BUS_NO_BUCKET" }));
+    device.ledger.move("failed", "UpgradeFailed");
+    await device.clock.advance(UPDATER_POLL_IDLE_MS);
+    let polls = 0;
+    const answer = device.ledger.answer.bind(device.ledger);
+    device.ledger.answer = (request) => {
+      polls++;
+      return answer(request);
+    };
+    await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);
+    assertEquals([polls, (await device.status(1))?.phase], [10, "checking"]);
+  }));
