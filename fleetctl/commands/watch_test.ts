@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
 import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
@@ -99,6 +99,21 @@ Deno.test("watch reports a lost connection and repeats nothing afterwards", asyn
   assertEquals(terminal.stdout, "device/a\ndevice/b\n");
   assert(terminal.stderr.includes("connection lost"), terminal.stderr);
   assert(terminal.stderr.includes("reconnected"), terminal.stderr);
+});
+
+Deno.test("watch reports a resource that vanished during an outage as deleted", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("a", []);
+  const { terminal, end } = watch(fleet, "Device", { output: "json" });
+  await terminal.shows('"current"');
+  fleet.bus.disconnect();
+  fleet.lose(BUCKETS.resources);
+  fleet.bus.reconnect();
+  await fleet.bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+  await terminal.shows('"delete"');
+  await end();
+  const lines = terminal.stdout.trim().split("\n").map((line) => JSON.parse(line));
+  assertEquals(lines.slice(1), [{ event: "current" }, { event: "delete", kind: "Device", name: "a" }]);
 });
 
 Deno.test("watch shows releases, and documents that cannot be read", async () => {
