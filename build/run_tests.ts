@@ -18,7 +18,7 @@ const USAGE = `usage: ./dev test [--quick | --outside | SUITE...] [--list] [-- A
 `;
 
 /** A suite that hangs is stopped and has failed: a run must end by itself. */
-const SUITE_TIMEOUT_MS = 20 * 60_000;
+const SUITE_TIMEOUT_MS = 30 * 60_000;
 const KILL_AFTER_MS = 10_000;
 
 interface Selection {

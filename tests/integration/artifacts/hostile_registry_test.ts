@@ -71,7 +71,7 @@ Deno.test("manifests and indexes that are not an agent's are refused before a by
       ["artifactType: is", OCI_MANIFEST_TYPE, manifestOver(layer, { artifactType: "application/x" })],
       ["layers[0].mediaType: is", OCI_MANIFEST_TYPE, manifestOver({ ...layer, mediaType: "application/x" })],
       ["mediaType: is", "application/json", { schemaVersion: 2 }],
-      ["a manifest and an index at once", OCI_MANIFEST_TYPE, manifestOver(layer, { manifests: [] })],
+      ["both a manifest and an index", OCI_MANIFEST_TYPE, manifestOver(layer, { manifests: [] })],
       ["has no agents for linux", OCI_INDEX_TYPE, indexOver([])],
       ["has 2 agents for linux", OCI_INDEX_TYPE, indexOver([entry, entry])],
       ["no image manifest", OCI_INDEX_TYPE, indexOver([{ ...nested, platform: PLATFORM }])],

@@ -221,11 +221,10 @@ const agentUninstalled: Scenario = {
 };
 
 /** A release that does not know the device's name by the member in which the configuration has it. */
-const READS_OTHER_CONFIG = `const parse = JSON.parse;
-JSON.parse = (...args) => {
-  const value = parse(...args);
-  if (value?.nats?.servers !== undefined) delete value.deviceId;
-  return value;
+const READS_OTHER_CONFIG = `const decodeText = TextDecoder.prototype.decode;
+TextDecoder.prototype.decode = function (...args) {
+  const text = decodeText.apply(this, args);
+  return text.includes('"servers"') ? text.replace(/"deviceId": *"[^"]*",/, "") : text;
 };`;
 
 const unreadableConfig: Scenario = {
