@@ -5,7 +5,8 @@
  */
 
 /** A running program. */
-export interface LineServer {
+export interface LineServer extends AsyncDisposable {
+  readonly pid: number;
   /** The next line that it writes. @throws {Error} when it ends instead */
   readLine(): Promise<string>;
   /** Sends a line. */
@@ -32,6 +33,13 @@ export function startLineServer(program: string, args: readonly string[]): LineS
   const encoder = new TextEncoder();
   let rest = "";
   return {
+    pid: child.pid,
+    async [Symbol.asyncDispose]() {
+      // The pipe is broken if the program has already ended.
+      await writer.close().catch(() => {});
+      await child.status;
+      await reader.cancel();
+    },
     async readLine() {
       for (;;) {
         const end = rest.indexOf("\n");

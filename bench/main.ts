@@ -9,10 +9,12 @@ import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./bench_directory.ts";
 import { runRound } from "./bench_round.ts";
 import { figuresOf, type Round } from "./figures.ts";
+import { benchFleet } from "./fleet/command.ts";
 import { describeMachine, loadPerProcessor } from "./machine.ts";
 import { renderJson, renderTable } from "./render_figures.ts";
 
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
+       ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
 
   NAME         benchmarks to run, as --list names them; default: all of them
   --rounds N   processes that run each of them, an odd number; default: 3
@@ -117,6 +119,7 @@ function complain(text: string): void {
 }
 
 async function main(args: readonly string[]): Promise<number> {
+  if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseBenchArgs(args, benchNames(await sourcePaths(REPOSITORY_ROOT)));
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;

@@ -15,7 +15,7 @@ export function renderValue(value: number, unit: Unit): string {
   return `${threeDigits(value)} ${unit}`;
 }
 
-function threeDigits(value: number): string {
+export function threeDigits(value: number): string {
   const integerDigits = Math.max(1, Math.floor(Math.log10(Math.max(value, 1))) + 1);
   return value.toFixed(Math.max(0, 3 - integerDigits));
 }
@@ -41,15 +41,18 @@ function renderRow(figure: Figure): string[] {
   ];
 }
 
+export function alignColumns(rows: readonly (readonly string[])[]): string[] {
+  const width = (column: number) => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  return rows.map((row) => row.map((cell, column) => cell.padEnd(width(column))).join("  ").trimEnd());
+}
+
 /**
  * The table, with what was skipped below it. Ends with a line feed.
  *
  * @param figures What was measured
  */
 export function renderTable({ figures, skipped }: Figures): string {
-  const rows = [[...HEADINGS], ...figures.map(renderRow)];
-  const widths = HEADINGS.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0)));
-  const lines = rows.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join("  ").trimEnd());
+  const lines = alignColumns([HEADINGS, ...figures.map(renderRow)]);
   const left = skipped.map(({ name, why }) => `skipped: ${name}: ${why}`);
   return [...lines, ...left].map((line) => `${line}\n`).join("");
 }

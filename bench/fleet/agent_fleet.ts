@@ -1,0 +1,201 @@
+/**
+ * Measures a fleet of real agents: at rest, during a release to all, and after a server restart.
+ *
+ * @module
+ */
+import { systemClock } from "../../lib/deadline.ts";
+import type { NatsServer } from "../../tests/nats/nats_server.ts";
+import type { LineServer } from "../line_server.ts";
+import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
+import { type Readings, renderNumber } from "./report.ts";
+import {
+  areWatchesCurrent,
+  type Operator,
+  registerDevices,
+  releaseToAll,
+  startBroker,
+  startHosts,
+  startOperator,
+  takeWarnings,
+  until,
+  untilOnline,
+} from "./rig.ts";
+
+const SETTLE_S = 10;
+const HOUR_S = 3_600;
+const DAY_S = 24 * HOUR_S;
+
+export interface FleetRun {
+  readonly size: number;
+  /** How long to watch the fleet at rest, and again once it is back after the restart. */
+  readonly restS: number;
+  readonly directory: string;
+  readonly report: (progress: string) => void;
+}
+
+interface Fleet extends FleetRun {
+  readonly server: NatsServer;
+  readonly operator: Operator;
+  readonly hosts: readonly LineServer[];
+  readonly hostPids: readonly number[];
+}
+
+interface ServerMemory {
+  readonly residentMib: number;
+  readonly liveMib: number;
+}
+
+export async function measureAgents(run: FleetRun): Promise<Readings> {
+  const { directory, report, size } = run;
+  const bare = await bareGrowth(run);
+  await using stack = new AsyncDisposableStack();
+  const broker = await startBroker(stack, directory, size);
+  const { server } = broker;
+  const operator = await startOperator(stack, broker, size);
+  const empty = await serverMemory(server);
+  report(`starting agents on nats-server ${(await serverCounts(server)).version}`);
+  await registerDevices(operator, size);
+  const startedS = nowS();
+  const hosts = await startHosts(stack, broker, "agents", size);
+  const fleet = { ...run, server, operator, hosts, hostPids: hosts.map(({ pid }) => pid) };
+  const readings: Readings = {};
+  // Reported as they come, so that a fleet too large for a later phase still yields figures.
+  const record = async (phase: Readings) => {
+    Object.assign(readings, phase);
+    for (const [name, value] of Object.entries(phase)) report(`${name}: ${renderNumber(value)}`);
+    for (const [message, count] of await takeWarnings(hosts)) report(`agents warned ${count} times: ${message}`);
+  };
+  await record({ "start: until all are READY, s": nowS() - startedS });
+  await until("all watches", () => areWatchesCurrent(hosts));
+  await untilOnline(operator, size);
+  await record(await measureRest(fleet));
+  await record(await measureMemory(fleet, empty, bare));
+  await record(await measureRelease(fleet));
+  await record(await measureRestart(fleet));
+  return readings;
+}
+
+async function serverMemory(server: NatsServer): Promise<ServerMemory> {
+  return { residentMib: memoryOf(server.pid).residentMib, liveMib: await liveMib(server) };
+}
+
+function growth(before: ServerMemory, after: ServerMemory): ServerMemory {
+  return { residentMib: after.residentMib - before.residentMib, liveMib: after.liveMib - before.liveMib };
+}
+
+/** What the same users cost the same server if they only connect and subscribe. */
+async function bareGrowth({ directory, size }: FleetRun): Promise<ServerMemory> {
+  await using stack = new AsyncDisposableStack();
+  const broker = await startBroker(stack, directory, size);
+  const empty = await serverMemory(broker.server);
+  await startHosts(stack, broker, "bare", size);
+  return growth(empty, await serverMemory(broker.server));
+}
+
+/** Starts a measurement. The returned function gives the counter's increase and its rate per second. */
+async function meter(read: () => number | Promise<number>): Promise<() => Promise<{ total: number; perS: number }>> {
+  const [first, startedS] = [await read(), nowS()];
+  return async () => {
+    const total = await read() - first;
+    return { total, perS: total / (nowS() - startedS) };
+  };
+}
+
+async function measureRest({ hostPids, operator, restS, server, size }: Fleet): Promise<Readings> {
+  // Lets the server drop the consumers of the agents' first snapshots.
+  await systemClock.sleep(Math.min(restS, SETTLE_S) * 1_000);
+  // Nested, so that the cost of reading the outer meters is not counted as CPU at rest.
+  const wire = await meter(() => wireBytes(hostPids, server.port));
+  const messages = await meter(() => deviceMessages(server));
+  const heartbeats = await meter(async () => (await serverCounts(server)).heartbeats);
+  const serverCpu = await meter(() => cpuS(server.pid));
+  const operatorCpu = await meter(() => cpuS(operator.pid));
+  await systemClock.sleep(restS * 1_000);
+  return {
+    "rest: server CPU per device and hour, ms": (await serverCpu()).perS * 1_000 * HOUR_S / size,
+    "rest: operator CPU per device and hour, ms": (await operatorCpu()).perS * 1_000 * HOUR_S / size,
+    "rest: heartbeats per device and hour": (await heartbeats()).perS * HOUR_S / size,
+    "rest: all requests per device and hour": (await messages()).perS * HOUR_S / size,
+    "rest: traffic per device and day, MiB": (await wire()).perS * DAY_S / MIB / size,
+    "rest: consumers": (await serverCounts(server)).consumers,
+  };
+}
+
+async function measureMemory(
+  { operator, server, size }: Fleet,
+  empty: ServerMemory,
+  bare: ServerMemory,
+): Promise<Readings> {
+  const full = await serverMemory(server);
+  const agents = growth(empty, full);
+  const kibEach = (mib: number) => mib * 1_024 / size;
+  return {
+    "memory: server live per device, KiB": kibEach(agents.liveMib),
+    "memory: server live per bare connection, KiB": kibEach(bare.liveMib),
+    "memory: live, device / bare": agents.liveMib / bare.liveMib,
+    "memory: server RSS per device, KiB": kibEach(agents.residentMib),
+    "memory: server RSS per bare connection, KiB": kibEach(bare.residentMib),
+    "memory: server RSS, MiB": full.residentMib,
+    "memory: operator RSS, MiB": memoryOf(operator.pid).residentMib,
+  };
+}
+
+async function measureRelease({ hostPids, hosts, operator, server, size }: Fleet): Promise<Readings> {
+  const serverCpu = await meter(() => cpuS(server.pid));
+  const operatorCpu = await meter(() => cpuS(operator.pid));
+  const agentsCpu = await meter(() => sum(hostPids.map(cpuS)));
+  const startedS = nowS();
+  await releaseToAll(operator, size, hosts);
+  return {
+    "release: until all are counted, s": nowS() - startedS,
+    "release: server CPU, s": (await serverCpu()).total,
+    "release: operator CPU, s": (await operatorCpu()).total,
+    "release: agents' CPU, s": (await agentsCpu()).total,
+    "release: server peak RSS, MiB": memoryOf(server.pid).peakMib,
+    "release: operator peak RSS, MiB": memoryOf(operator.pid).peakMib,
+    "release: stored per device, KiB": (await serverCounts(server)).storedBytes / 1_024 / size,
+  };
+}
+
+/** The most cores that a process uses in any second while `work` runs. */
+async function peakCores(pid: number, work: Promise<unknown>): Promise<number> {
+  let isDone = false;
+  work.finally(() => isDone = true).catch(() => {});
+  let peak = 0;
+  while (!isDone) {
+    const cpu = await meter(() => cpuS(pid));
+    await systemClock.sleep(1_000);
+    peak = Math.max(peak, (await cpu()).perS);
+  }
+  await work;
+  return peak;
+}
+
+async function measureRestart({ hosts, restS, server, size }: Fleet): Promise<Readings> {
+  await until("all watches", () => areWatchesCurrent(hosts));
+  const { connectionsOpen } = await serverCounts(server);
+  const stoppedS = nowS();
+  await server.restart();
+  const listeningS = nowS();
+  // The restart has emptied the heartbeat bucket, which is in memory.
+  const beating = until(
+    "all heartbeats",
+    async () => (await serverCounts(server)).devicesWithHeartbeat === size && nowS(),
+  );
+  const back = beating.then(() => until("all watches", () => areWatchesCurrent(hosts))).then(nowS);
+  const peak = await peakCores(server.pid, back);
+  const serverCpuS = cpuS(server.pid);
+  const laterPeak = await peakCores(server.pid, systemClock.sleep(restS * 1_000));
+  const { connectionsAccepted, consumers } = await serverCounts(server);
+  return {
+    "restart: server down, s": listeningS - stoppedS,
+    "restart: until all send heartbeats, s": await beating - listeningS,
+    "restart: until all watches are current, s": await back - listeningS,
+    "restart: server CPU, s": serverCpuS,
+    "restart: server peak load, cores": peak,
+    "restart: server peak load afterwards, cores": laterPeak,
+    "restart: server peak RSS, MiB": memoryOf(server.pid).peakMib,
+    "restart: connections per client": connectionsAccepted / connectionsOpen,
+    "restart: consumers left": consumers,
+  };
+}

@@ -1,0 +1,99 @@
+/**
+ * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/benchmarks.md` describes the method.
+ *
+ * @module
+ */
+import { parseArgs } from "node:util";
+import { errorText } from "../../contracts/errors.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { makeBenchDirectory, removeBenchDirectory } from "../bench_directory.ts";
+import { describeMachine, loadPerProcessor } from "../machine.ts";
+import { type FleetRun, measureAgents } from "./agent_fleet.ts";
+import { measureHawkbit } from "./hawkbit.ts";
+import { type Readings, renderSizes } from "./report.ts";
+import { measureScripted } from "./scripted_fleet.ts";
+
+const USAGE = `usage: ./dev bench fleet [OPTIONS]
+
+  --agents N,...     fleets of real agents: at rest, one release, a server restart
+  --scripted N,...   fleets of devices that only report: one release
+  --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
+  --rest SECONDS     how long to watch agents at rest, best a multiple of 30; default: 60
+
+Without sizes: --agents 1000,10000 --scripted 2000,20000. Ends with one line of JSON.
+`;
+
+const REST_MAX_S = 86_400;
+
+interface FleetRequest {
+  readonly agents: readonly number[];
+  readonly scripted: readonly number[];
+  readonly hawkbitJar: string | undefined;
+  readonly restS: number;
+}
+
+interface Output {
+  readonly write: (text: string) => void;
+  readonly complain: (line: string) => void;
+}
+
+function wholeNumber(option: string, text: string, max: number): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
+  throw new TypeError(`--${option} has "${text}", want a whole number from 1 to ${max}`);
+}
+
+/** Returns a message if the command line is wrong. */
+export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
+  try {
+    const text = { type: "string" } as const;
+    const options = { agents: text, scripted: text, hawkbit: text, rest: text };
+    const { values } = parseArgs({ args: [...args], options });
+    const lists = (values.agents ?? values.scripted) === undefined
+      ? { agents: "1000,10000", scripted: "2000,20000" }
+      : values;
+    if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
+    const sizes = (option: "agents" | "scripted") =>
+      lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
+    const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
+    return { agents: sizes("agents"), scripted: sizes("scripted"), hawkbitJar: values.hawkbit, restS };
+  } catch (error) {
+    if (error instanceof TypeError) return error.message;
+    throw error;
+  }
+}
+
+/** @returns the exit code */
+export async function benchFleet(args: readonly string[], { complain, write }: Output): Promise<number> {
+  if (args.includes("--help")) return write(USAGE), 0;
+  const request = parseFleetArgs(args);
+  if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
+  const { agents, hawkbitJar, restS, scripted } = request;
+  await using stack = new AsyncDisposableStack();
+  const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
+  const results: Record<string, Record<number, Readings>> = {};
+  let exitCode = 0;
+
+  async function series(title: string, sizes: readonly number[], measure: (run: FleetRun) => Promise<Readings>) {
+    const bySize = new Map<number, Readings>();
+    for (const size of sizes) {
+      const report = (progress: string) => complain(`${title} ${size}: ${progress}`);
+      report("setting up");
+      try {
+        bySize.set(size, await measure({ size, restS, directory, report }));
+      } catch (error) {
+        write(`failed: ${title} ${size}: ${errorText(error)}\n`);
+        exitCode = 1;
+      }
+    }
+    if (bySize.size === 0) return;
+    write(`\n${renderSizes(title, bySize)}`);
+    results[title] = Object.fromEntries(bySize);
+  }
+
+  write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
+  await series("agents", agents, measureAgents);
+  await series("scripted", scripted, measureScripted);
+  if (hawkbitJar !== undefined) await series("hawkbit", scripted.slice(0, 1), (run) => measureHawkbit(run, hawkbitJar));
+  write(`\n${JSON.stringify(results)}\n`);
+  return exitCode;
+}

@@ -1,0 +1,15 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { parseFleetArgs } from "./command.ts";
+
+Deno.test("parseFleetArgs() uses the default sizes only if none are given", () => {
+  const others = { hawkbitJar: undefined, restS: 60 };
+  assertEquals(parseFleetArgs([]), { agents: [1_000, 10_000], scripted: [2_000, 20_000], ...others });
+  assertEquals(parseFleetArgs(["--agents", "1,100000"]), { agents: [1, 100_000], scripted: [], ...others });
+});
+
+Deno.test("parseFleetArgs() says what is wrong", () => {
+  const wrong = (...args: string[]) => String(parseFleetArgs(args));
+  for (const size of ["0", "100001", "1.5", ""]) assertStringIncludes(wrong(`--agents=5,${size}`), `has "${size}"`);
+  assertStringIncludes(wrong("--rest=0"), "--rest");
+  assertStringIncludes(wrong("--agents=5", "--hawkbit=server.jar"), "needs --scripted");
+});

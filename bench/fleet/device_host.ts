@@ -1,0 +1,44 @@
+/**
+ * A process full of agents, or of bare connections with three subscriptions each. It prints a line when all are up, and
+ * exits when its input ends. It answers the line `behind` with the number of watches that are not current, and `warnings`
+ * with the agents' new warnings.
+ *
+ * usage: device_host.ts agents|bare URL ROOT FIRST COUNT
+ *
+ * @module
+ */
+import { createInterface } from "node:readline";
+import process from "node:process";
+import { deliveryPrefix } from "../../contracts/subjects.ts";
+import { connectBus } from "../../lib/bus/connect.ts";
+import { deviceIds, deviceLogin, SimulatedDevice } from "./simulated_device.ts";
+import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
+import { WatchTally } from "./watch_tally.ts";
+
+const [kind, url = "", root = "", first, count] = Deno.args;
+const ids = deviceIds(Number(count), Number(first));
+const watches = new WatchTally();
+const warnings = new Map<string, number>();
+
+async function connectBare(deviceId: string): Promise<void> {
+  const { connection } = (await connectBus(deviceLogin(url, deviceId))).core;
+  for (const name of ["a", "b", "c"]) connection.subscribe(`${deliveryPrefix(deviceId)}.${name}`, { callback() {} });
+  await connection.flush();
+}
+
+createInterface({ input: process.stdin }).on("close", () => Deno.exit()).on("line", (question) => {
+  if (question === "behind") return void process.stdout.write(`${watches.behind}\n`);
+  process.stdout.write(`${JSON.stringify([...warnings])}\n`);
+  warnings.clear();
+});
+
+if (kind === "bare") {
+  await forEachInTurn(ids, connectBare);
+} else {
+  const inTurn = turns(IN_FLIGHT);
+  const onWarning = (message: string) => void warnings.set(message, (warnings.get(message) ?? 0) + 1);
+  await Promise.all(
+    ids.map((deviceId) => new SimulatedDevice({ deviceId, url, root, inTurn, watches, onWarning }).boot()),
+  );
+}
+process.stdout.write("up\n");

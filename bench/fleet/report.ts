@@ -1,0 +1,28 @@
+/**
+ * The tables of the fleet benchmark.
+ *
+ * @module
+ */
+import { alignColumns, threeDigits } from "../render_figures.ts";
+
+/** Figures by name, which ends with the unit. NaN stands for one that could not be measured. */
+export type Readings = Record<string, number>;
+
+export function renderNumber(value: number): string {
+  if (!Number.isFinite(value)) return "-";
+  return Number.isInteger(value) ? `${value}` : threeDigits(value);
+}
+
+/** One column per fleet size. Each figure is followed by its growth from the previous size. */
+export function renderSizes(title: string, bySize: ReadonlyMap<number, Readings>): string {
+  const columns = [...bySize].map(([size, readings]): Readings => ({ [title]: size, ...readings }));
+  const rows = Object.keys(columns[0] ?? {}).map((name) => {
+    const values = columns.map((column) => column[name] ?? NaN);
+    const cells = values.map((value, index) => {
+      const growth = value / (values[index - 1] ?? NaN);
+      return renderNumber(value) + (Number.isFinite(growth) ? ` (x${growth.toFixed(1)})` : "");
+    });
+    return [name, ...cells];
+  });
+  return alignColumns(rows).map((line) => `${line}\n`).join("");
+}

@@ -1,0 +1,13 @@
+import { assert, assertEquals } from "@std/assert";
+import { runProgram } from "../../../bench/run_program.ts";
+import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+
+Deno.test("the fleet benchmark takes a tiny fleet through a release and a server restart", async () => {
+  const command = ["run", "--allow-all", `${REPOSITORY_ROOT}/bench/main.ts`, "fleet"];
+  const output = await runProgram(Deno.execPath(), [...command, "--agents=3", "--scripted=3", "--rest=1"]);
+  const results = JSON.parse(output.trimEnd().split("\n").at(-1) ?? "");
+  assertEquals(Object.keys(results), ["agents", "scripted"]);
+  assert(results.agents[3]["release: stored per device, KiB"] > 0, output);
+  assert(results.agents[3]["restart: server peak RSS, MiB"] > 0, output);
+  assert(results.scripted[3]["server-side RSS, MiB"] > 0, output);
+});
