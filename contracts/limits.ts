@@ -8,6 +8,7 @@
 export * from "./limits_artifacts.ts";
 export * from "./limits_deployments.ts";
 export * from "./limits_fleetctl.ts";
+export * from "./limits_growth.ts";
 export * from "./limits_nats.ts";
 export * from "./limits_system_upgrade.ts";
 export * from "./limits_tasks.ts";
@@ -263,7 +264,7 @@ export const LOG_FIELDS_MAX = 32;
 export const LOG_FIELD_NODES_MAX = 256;
 /** Maximum depth shown in one log field; deeper values are replaced by their type. */
 export const LOG_FIELD_DEPTH_MAX = 4;
-/** Maximum number of log states tracked to suppress repeats; the least recently seen is evicted first. */
+/** Default number of log states tracked to suppress repeats; the least recently seen is evicted first. */
 export const LOG_STATES_MAX = 256;
 
 // ---- Fleet ----
@@ -369,7 +370,7 @@ export const RECONCILE_RETRY_MIN_MS = 500;
 export const RECONCILE_RETRY_MAX_MS = 30 * SECOND_MS;
 /** Interval between measurements of the broker's clock, in ms. */
 export const BROKER_CLOCK_REFRESH_MS = MINUTE_MS;
-/** Maximum number of interned strings: far more than a fleet's versions, far fewer than its devices. */
+/** Maximum number of interned strings, before each device adds its own: far more than a fleet's versions. */
 export const INTERNED_TEXTS_MAX = 10_000;
 /**
  * Maximum length of a malformed document's problem, in characters, so that all of a device's problems fit in one

@@ -155,7 +155,7 @@ export class Informer<E extends Entry = Entry> {
 }
 
 /** An informer of any entry type, as seen by the code that starts it. */
-export type RunnableInformer = Pick<Informer, "run" | "synced">;
+export type RunnableInformer = Pick<Informer, "isCurrent" | "run" | "synced">;
 
 const NONE: readonly string[] = [];
 

@@ -56,6 +56,8 @@ export interface LoggerOptions {
   readonly clock?: Clock;
   /** Fields of every line. */
   readonly fields?: LogFields;
+  /** How many keys {@link Logger.state} remembers. Default {@link LOG_STATES_MAX}. */
+  readonly statesMax?: number;
 }
 
 interface State {
@@ -71,6 +73,7 @@ interface Core {
   readonly clock: Clock;
   /** In the order of last use. */
   readonly states: Map<string, State>;
+  readonly statesMax: number;
 }
 
 const ENCODER = new TextEncoder();
@@ -115,7 +118,7 @@ class CoreLogger implements Logger {
   }
 
   state(key: string, message: string, fields: LogFields = {}, level: LogLevel = "info"): void {
-    const { states } = this.#core;
+    const { states, statesMax } = this.#core;
     const owner = `${JSON.stringify(loggable(this.#fields))} ${key}`;
     const identity = `${level} ${message} ${JSON.stringify(loggable(fields))}`;
     const last = states.get(owner);
@@ -127,7 +130,7 @@ class CoreLogger implements Logger {
       return;
     }
     states.set(owner, { identity, suppressed: 0 });
-    if (states.size > LOG_STATES_MAX) { for (const oldest of states.keys()) if (states.delete(oldest)) break; }
+    if (states.size > statesMax) { for (const oldest of states.keys()) if (states.delete(oldest)) break; }
     const suppressed = last === undefined || last.suppressed === 0 ? undefined : last.suppressed;
     this.#log(level, message, { ...fields, suppressed });
   }
@@ -157,6 +160,7 @@ export function createLogger(options: LoggerOptions = {}): Logger {
     lowest: LOG_LEVELS.indexOf(level),
     clock,
     states: new Map(),
+    statesMax: options.statesMax ?? LOG_STATES_MAX,
   };
   return new CoreLogger(core, fields);
 }

@@ -204,3 +204,11 @@ for (const others of [LOG_STATES_MAX - 2, LOG_STATES_MAX - 1, LOG_STATES_MAX]) {
     assertEquals(lines.length - before, others < LOG_STATES_MAX ? 0 : 1);
   });
 }
+
+Deno.test("state() remembers as many keys as statesMax allows", () => {
+  let lines = 0;
+  const statesMax = 2 * LOG_STATES_MAX;
+  const log = createLogger({ sink: () => lines++, statesMax });
+  for (let index = 0; index < 2 * statesMax; index++) log.state(`key ${index % statesMax}`, "down");
+  assertEquals(lines, statesMax);
+});

@@ -15,6 +15,7 @@ import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import { loadConfig, type OperatorConfig } from "./config.ts";
 import { runOperator } from "./run_operator.ts";
+import { logStatesMax } from "./runtime/documents.ts";
 
 /** The operator keeps trying to connect for as long as it takes. */
 const FOREVER_MS = Number.MAX_SAFE_INTEGER;
@@ -61,7 +62,8 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
     }
     throw error;
   }
-  const log = createLogger({ level: config.logLevel, fields: { program: "fleet-operator" } });
+  const statesMax = logStatesMax(config.fleetSize);
+  const log = createLogger({ level: config.logLevel, fields: { program: "fleet-operator" }, statesMax });
   try {
     await runOperator({
       config,

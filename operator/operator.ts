@@ -12,6 +12,8 @@ import type { LivenessBounds } from "../fleet/liveness.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { type Clock, systemClock } from "../lib/deadline.ts";
 import { Informer, type RunnableInformer } from "../lib/informer.ts";
+import { Sweeper } from "./cleanup/sweeper.ts";
+import { DeploymentCache } from "./deployments/deployment_cache.ts";
 import { Deployments } from "./deployments/deployments.ts";
 import { Devices } from "./devices/devices.ts";
 import { FleetCache } from "./devices/fleet_cache.ts";
@@ -27,7 +29,7 @@ import { Tasks } from "./tasks/tasks.ts";
 export interface OperatorOptions
   extends Pick<OperatorContext, "store" | "groups" | "statusWriteIntervalMs" | "foreignWriteSettleMs" | "log"> {
   readonly bus: Bus;
-  /** Creates the buckets. Absent in observe mode. */
+  /** Creates and sweeps the buckets. Absent in observe mode. */
   readonly admin?: BusAdmin;
   readonly buckets: { readonly specs: readonly BucketSpec[]; readonly fleetSize: number; readonly replicas: number };
   readonly bounds: LivenessBounds;
@@ -45,6 +47,7 @@ export class Operator {
   readonly #devices: Devices;
   readonly #deployments: Deployments;
   readonly #tasks: Tasks;
+  readonly #sweeper: Sweeper;
 
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
@@ -54,10 +57,11 @@ export class Operator {
     const context: OperatorContext = this.#context = {
       ...shared,
       bucket: (name) => binder.bucket(name),
-      fleet: new FleetCache(),
+      space: admin?.space,
+      fleet: new FleetCache(clock),
       time,
-      interner: new Interner(),
-      malformed: new MalformedLog(log),
+      interner: new Interner(buckets.fleetSize),
+      malformed: new MalformedLog(log, buckets.fleetSize, clock),
       clock,
       inform: (source, handlers) => this.#informers.push(new Informer(source, handlers, { ...PACING, clock, log })),
       queue: (what, reconcile) => this.#addQueue(what, reconcile),
@@ -66,8 +70,11 @@ export class Operator {
     const releases = new Releases(context, (id) => this.#devices.enqueue(id));
     const onPlacement = (id: string) => this.#deployments.enqueueDevice(id);
     this.#devices = new Devices({ ...context, bounds, releases, onPlacement });
-    this.#deployments = new Deployments(context);
+    const deployments = new DeploymentCache(clock);
+    this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
+    const isCurrent = () => time.watchedSinceMs !== null && this.#informers.every((informer) => informer.isCurrent);
+    this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({
       bus,
       time,
@@ -107,7 +114,7 @@ export class Operator {
       }
       if (!signal.aborted) log.info("caches are synced", this.figures);
       // Only now: a decision based on half-filled caches would be wrong.
-      await Promise.all([...this.#queues.map((queue) => queue.run(signal)), ...watching]);
+      await Promise.all([...this.#queues.map((queue) => queue.run(signal)), this.#sweeper.run(signal), ...watching]);
     } finally {
       unsubscribe();
       await this.#tasks.close();

@@ -59,9 +59,9 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
   }
   const store = await untilDone("open the resource store", () => openStore({ bus }), log, signal);
   const operator = new Operator({
-    ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe)),
+    ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe, fleetSize)),
     buckets,
-    groups: groups.source === "bucket" ? new BucketGroupSource({ bus, log }) : deviceSpecGroups,
+    groups: groups.source === "bucket" ? new BucketGroupSource({ bus, fleetSize, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,
     foreignWriteSettleMs: bounds.foreignWriteSettleMs,

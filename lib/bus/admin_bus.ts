@@ -6,11 +6,12 @@
 import { JetStreamApiCodes, JetStreamApiError, jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
+import { NatsBucketSpace } from "./bucket_space.ts";
 import { apiError, busError } from "./bus_error.ts";
 import { connectBus } from "./connect.ts";
 import { NatsBus } from "./nats_bus.ts";
 import type { BusOptions } from "./nats_settings.ts";
-import type { BusAdmin } from "./port.ts";
+import type { BucketSpace, BusAdmin } from "./port.ts";
 
 type Setting = keyof StreamConfig;
 
@@ -24,6 +25,8 @@ export async function connectAdminBus(options: BusOptions): Promise<AdminBus> {
 
 /** Adds bucket management to a bus, on the same connection. */
 export class AdminBus extends NatsBus implements BusAdmin {
+  readonly space: BucketSpace = new NatsBucketSpace(this.core);
+
   constructor(bus: NatsBus) {
     super(bus.core);
   }

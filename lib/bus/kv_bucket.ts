@@ -45,8 +45,13 @@ export class NatsBucket implements KvBucket {
     const result = await this.#write(key, value, 0, false);
     if (result.ok) return result;
     const newest = await this.#newest(key);
-    if (newest === null || !newest.deleted) return { ok: false };
-    return await this.#write(key, value, newest.revision, false);
+    if (newest !== null) {
+      if (!newest.deleted) return { ok: false };
+      const replaced = await this.#write(key, value, newest.revision, false);
+      if (replaced.ok) return replaced;
+    }
+    // The marker may have been purged meanwhile.
+    return await this.#write(key, value, 0, false);
   }
 
   async update(key: string, value: Uint8Array, revision: number): Promise<WriteResult> {

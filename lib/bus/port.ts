@@ -106,8 +106,28 @@ export interface Bus {
   close(): Promise<void>;
 }
 
+export interface BucketUsage {
+  readonly usedBytes: number;
+  readonly maxBytes: number;
+}
+
+/** Identifies a value or a marker. The time tells it from one with the same revision in a recreated bucket. */
+export type EntryVersion = Pick<BusEntry, "key" | "revision"> & { readonly receivedAtMs?: number };
+
+/** Measures and frees the space in buckets. */
+export interface BucketSpace {
+  usage(bucket: BucketName): Promise<BucketUsage>;
+  /**
+   * Removes one value or marker, even from a full bucket. It leaves no marker, so no watch reports it.
+   *
+   * @returns false, having removed nothing, if the entry was replaced or is gone, or if its key has a wildcard
+   */
+  purge(bucket: BucketName, entry: EntryVersion): Promise<boolean>;
+}
+
 /** What only the operator may do. */
 export interface BusAdmin {
+  readonly space: BucketSpace;
   /**
    * Creates missing buckets and updates the configuration of existing ones.
    *

@@ -22,8 +22,10 @@ import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS } from "../../contracts/limits_deployments.ts";
 import { type Contribution, DeploymentCounts, type ReportedState } from "../../fleet/deployments/deployment_counts.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { type ResourceChange, resourceChange } from "../devices/fleet_cache.ts";
+import { Deletions } from "../runtime/deletions.ts";
 import { documentBytes, type Interner, tryDecode } from "../runtime/documents.ts";
 import type { DeploymentFacts, EntryFacts, GenerationFacts, HeldDesired, PlacedDeployment } from "./desired_plan.ts";
 
@@ -54,13 +56,17 @@ interface DeviceRecord extends HeldDesired {
 
 /** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
 export class DeploymentCache implements DeploymentFacts {
+  readonly deletions: Deletions;
   readonly counts = new DeploymentCounts();
   /** Deployments whose devices have not all been reconciled since the spec changed. */
   readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
-  readonly #deleted = new Set<string>();
   readonly #devices = new Map<string, DeviceRecord>();
+
+  constructor(clock?: Clock) {
+    this.deletions = new Deletions(clock);
+  }
 
   get deployments(): Iterable<KnownDeployment> {
     return this.#byName.values();
@@ -71,7 +77,7 @@ export class DeploymentCache implements DeploymentFacts {
   }
 
   isDeleted(name: string): boolean {
-    return this.#deleted.has(name);
+    return this.deletions.has(name);
   }
 
   nameOf(uid: string): string | undefined {
@@ -101,12 +107,27 @@ export class DeploymentCache implements DeploymentFacts {
     }
   }
 
+  /** The deployment names in all entries and reports. Scans the whole fleet. */
+  referencedNames(): Set<string> {
+    const names = new Set<string>();
+    for (const { entries, reports } of this.#devices.values()) {
+      for (const { name } of [...entries.values(), ...reports.values()]) if (name) names.add(name);
+    }
+    return names;
+  }
+
+  /** Whether a device has any document other than a generation of no entries. */
+  hasWorkloads(id: string): boolean {
+    const { entries, generation } = this.held(id);
+    return entries.size > 0 || this.reports(id).size > 0 || (generation !== null && generation.value?.entries !== 0);
+  }
+
   putDeployment(resource: FleetDeployment): ResourceChange {
     const { creationTimestamp, generation, name, uid } = resource.metadata;
     const before = this.#byName.get(name);
     const change = resourceChange(before?.resource ?? null, resource);
     if (change === "none") return change;
-    this.#deleted.delete(name);
+    this.deletions.delete(name);
     if (before !== undefined && before.uid !== uid) this.#names.delete(before.uid);
     this.#names.set(uid, name);
     const entry = before?.uid === uid && before.generation === generation ? before : entryOf(resource);
@@ -122,8 +143,8 @@ export class DeploymentCache implements DeploymentFacts {
     if (before !== undefined) this.#names.delete(before.uid);
     this.#byName.delete(name);
     this.placing.delete(name);
-    if (isDeleted) this.#deleted.add(name);
-    else this.#deleted.delete(name);
+    if (isDeleted) this.deletions.add(name);
+    else this.deletions.delete(name);
   }
 
   /** @returns whether the deployment's counts may have changed */

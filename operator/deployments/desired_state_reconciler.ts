@@ -7,7 +7,14 @@
  *
  * @module
  */
-import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../contracts/buckets.ts";
+import {
+  type BucketName,
+  BUCKETS,
+  deploymentStatusKey,
+  desiredEntryKey,
+  generationKey,
+} from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX, LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { DEPLOYMENT_REREAD_MS } from "../../contracts/limits_deployments.ts";
@@ -101,8 +108,10 @@ export class DesiredStateReconciler {
       else isStored = false;
     }
     for (const { token, revision } of plan.deletes) {
-      if (stored(await desired.delete(desiredEntryKey(id, token), revision))) this.#cacheEntry(id, token, null);
-      else isStored = false;
+      const uncache = () => {
+        if (this.#cache.desiredRevision(id, token) === revision) this.#cacheEntry(id, token, null);
+      };
+      if (!await this.#delete(BUCKETS.desiredState, desiredEntryKey(id, token), revision, uncache)) isStored = false;
     }
     return isStored;
   }
@@ -133,9 +142,26 @@ export class DesiredStateReconciler {
   /** Cleans up after a deleted device. Its generation stays, so that it runs nothing if it comes back. */
   async #deleteReports(id: string): Promise<void> {
     for (const [uid, { revision }] of [...this.#cache.reports(id)]) {
-      const reports = await this.#context.bucket(BUCKETS.deploymentStatus);
-      if (stored(await reports.delete(deploymentStatusKey(id, uid), revision))) this.#cache.putReport(id, uid, null);
+      await this.#delete(BUCKETS.deploymentStatus, deploymentStatusKey(id, uid), revision, () => {
+        if (this.#cache.reports(id).get(uid)?.revision === revision) this.#cache.putReport(id, uid, null);
+      });
     }
+  }
+
+  /** @returns false in observe mode. @throws {@link LOST_RACE} on a conflict */
+  async #delete(name: BucketName, key: string, revision: number, uncache: () => void): Promise<boolean> {
+    const { space } = this.#context;
+    const bucket = await this.#context.bucket(name);
+    const result = await bucket.delete(key, revision).catch(async (error) => {
+      if (space === undefined || !isFleetError(error, "E_BUS_FULL")) throw error;
+      // A full replicated bucket refuses even a marker. The device learns of the removal from its generation.
+      return { ok: await space.purge(name, { key, revision }) };
+    });
+    if (wasObserved(result)) return false;
+    // No watch reports a key that another operator has purged.
+    if (result.ok || await bucket.get(key) === null) uncache();
+    if (!result.ok) throw LOST_RACE;
+    return true;
   }
 
   /** Checks the plan's deployments against the store, because the watch may lag. */

@@ -263,3 +263,13 @@ Deno.test("observe mode reports what it would write, and writes nothing", async 
   ]);
   assertEquals(await world.desired("d1"), []);
 });
+
+Deno.test("an entry or a report that another operator has purged does not conflict forever", async () => {
+  const world = await World.open();
+  const uid = crypto.randomUUID();
+  world.cache.putEntry("d1", uid, { name: "web", generation: 1, digest: "", revision: 7 });
+  world.cache.putReport("d1", uid, { phase: "ready", receivedAtMs: 0, revision: 7 });
+  await world.see("d1");
+  for (let conflicts = 0; conflicts < 2; conflicts++) await world.reconcile("d1");
+  assertEquals([await world.reconcile("d1"), world.cache.hasWorkloads("d1")], [null, false]);
+});

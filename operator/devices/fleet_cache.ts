@@ -17,6 +17,8 @@ import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { Deletions } from "../runtime/deletions.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 import type { HeartbeatReport, InfoReport, UpgradeStatusReport } from "./device_plan.ts";
 import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "./shared_id.ts";
@@ -72,10 +74,14 @@ export class FleetCache {
   readonly #releases = new Map<string, AgentRelease>();
   readonly #unreadableReleases = new Set<string>();
   readonly #byGroup = new Map<string, Set<string>>();
-  readonly #deletedDevices = new Set<string>();
   /** The `resourceVersion` that the device informer reported last. */
   watchedVersion: string | null = null;
+  readonly deletions: Deletions;
   readonly counts = new ReleaseCounts();
+
+  constructor(clock?: Clock) {
+    this.deletions = new Deletions(clock);
+  }
 
   /** Devices with a resource or any document. */
   get deviceIds(): Iterable<string> {
@@ -100,11 +106,11 @@ export class FleetCache {
 
   /** Whether the resource's deletion was seen, and it has not been recreated. */
   isDeleted(id: string): boolean {
-    return this.#deletedDevices.has(id);
+    return this.deletions.has(id);
   }
 
   markDeleted(id: string): void {
-    this.#deletedDevices.add(id);
+    this.deletions.add(id);
   }
 
   release(name: string): AgentRelease | undefined {
@@ -115,7 +121,7 @@ export class FleetCache {
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
     const record = this.#record(device.metadata.name);
     const change = resourceChange(record.device, device);
-    this.#deletedDevices.delete(record.id);
+    this.deletions.delete(record.id);
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     record.device = device;
@@ -134,7 +140,7 @@ export class FleetCache {
     record.device = null;
     record.deviceProblem = problem;
     if (problem !== null) {
-      this.#deletedDevices.delete(id);
+      this.deletions.delete(id);
       return [];
     }
     this.#leaveGroups(record);

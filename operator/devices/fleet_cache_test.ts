@@ -1,6 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { INTERNED_TEXTS_MAX } from "../../contracts/limits.ts";
 import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
 import { digest } from "../../tests/fakes/operator_samples.ts";
 import { type DeviceBucket, holdDocument } from "./fleet_cache.ts";
@@ -114,15 +113,5 @@ for (const [bucket, document, problem] of BAD) {
     const held = hold(bucket, document);
     assertEquals([held.revision, held.receivedAtMs, held.value], [7, 9, null]);
     assert(held.problem?.startsWith(problem), held.problem);
-  });
-}
-
-for (const count of [INTERNED_TEXTS_MAX - 1, INTERNED_TEXTS_MAX, INTERNED_TEXTS_MAX + 1]) {
-  Deno.test(`an interner that was given ${count} texts shares ${INTERNED_TEXTS_MAX} of them`, () => {
-    const interner = new Interner();
-    for (let index = 0; index < count; index++) interner.sharedBy(`t${index}`, () => ({ index }));
-    const last = { index: count - 1 };
-    assertEquals(interner.sharedBy(`t${count - 1}`, () => last) === last, count > INTERNED_TEXTS_MAX);
-    assertEquals(interner.sharedBy("t0", () => last), { index: 0 });
   });
 }

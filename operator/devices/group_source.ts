@@ -10,6 +10,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { GROUPS_CATCH_UP_MS } from "../../contracts/limits.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
@@ -82,6 +83,8 @@ interface BucketGroupSourceOptions {
   readonly bus: Pick<Bus, "bucket" | "onStatus">;
   readonly log: Logger;
   readonly clock?: Clock;
+  /** Sizes the caches. */
+  readonly fleetSize?: number;
   /** Longest wait for the bucket to be read, in ms. Default {@link GROUPS_CATCH_UP_MS}. */
   readonly catchUpMs?: number;
 }
@@ -100,7 +103,7 @@ export class BucketGroupSource implements GroupSource {
   readonly #held = new Map<string, Held>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
-  readonly #interner = new Interner();
+  readonly #interner: Interner;
   readonly #listeners = new Set<(deviceId: string) => void>();
   /** Devices to report once the informer is current: their groups changed, or a lookup failed. */
   readonly #due = new Set<string>();
@@ -112,10 +115,11 @@ export class BucketGroupSource implements GroupSource {
 
   constructor(options: BucketGroupSourceOptions) {
     this.#options = options;
-    const { bus, clock = systemClock, log } = options;
+    const { bus, clock = systemClock, fleetSize, log } = options;
     this.#clock = clock;
     this.#binder = new BucketBinder(bus);
-    this.#malformed = new MalformedLog(log);
+    this.#malformed = new MalformedLog(log, fleetSize, clock);
+    this.#interner = new Interner(fleetSize);
     this.#informer = new Informer({ name: BUCKETS.deviceGroups, open: this.#watch.bind(this) }, {
       cachedKeys: () => new Set(this.#held.keys()),
       onPut: (entry) => {
@@ -203,8 +207,8 @@ export class BucketGroupSource implements GroupSource {
   }
 
   #put(key: string, held: Held | undefined): void {
-    // Lists are interned, so a new listing reports only real changes.
-    if (this.#held.get(key) === held) return;
+    // A new listing reports only real changes.
+    if (sameJson(this.#held.get(key), held)) return;
     if (held === undefined) this.#held.delete(key);
     else this.#held.set(key, held);
     this.#due.add(key);

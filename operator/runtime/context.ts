@@ -6,7 +6,7 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
-import type { KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Entry, Handlers, Source } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -23,6 +23,8 @@ export type Queue = Pick<WorkQueue, "add" | "addAfter">;
 export interface OperatorContext {
   readonly store: ResourceStore;
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
+  /** Absent in observe mode. */
+  readonly space?: BucketSpace | undefined;
   readonly fleet: FleetCache;
   readonly groups: GroupSource;
   readonly time: WatchedTime;

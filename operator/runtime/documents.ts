@@ -8,8 +8,17 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { DOCUMENT_PROBLEM_MAX_CHARS, INTERNED_TEXTS_MAX } from "../../contracts/limits.ts";
+import {
+  DOCUMENT_PROBLEM_MAX_CHARS,
+  FLEET_SIZE_DEFAULT,
+  INTERNED_TEXTS_MAX,
+  INTERNED_TEXTS_PER_DEVICE,
+  LOG_STATES_MAX,
+  LOG_STATES_PER_DEVICE,
+  MALFORMED_LOG_WINDOW_MS,
+} from "../../contracts/limits.ts";
 import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 
 /** A decoded value, or why it is malformed. */
@@ -27,13 +36,27 @@ export function tryDecode<T>(decode: () => T): Decoding<T> {
   }
 }
 
-/** Counts malformed documents, and logs each once per problem. */
+/** How many distinct problems the log of a fleet keeps track of. */
+export function logStatesMax(fleetSize: number): number {
+  return LOG_STATES_MAX + LOG_STATES_PER_DEVICE * fleetSize;
+}
+
+/**
+ * Counts malformed documents, and logs each once per problem and window. Past its limit it only counts: if it forgot
+ * old problems instead, it would log every heartbeat.
+ */
 export class MalformedLog {
   readonly #log: Logger;
+  readonly #linesMax: number;
+  readonly #clock: Clock;
+  readonly #logged = new Set<string>();
+  #windowEndMs = -Infinity;
   #count = 0;
 
-  constructor(log: Logger) {
+  constructor(log: Logger, fleetSize: number = FLEET_SIZE_DEFAULT, clock: Clock = systemClock) {
     this.#log = log;
+    this.#linesMax = logStatesMax(fleetSize);
+    this.#clock = clock;
   }
 
   get count(): number {
@@ -44,8 +67,17 @@ export class MalformedLog {
   report(bucket: BucketName, key: string, problem: string | undefined): void {
     if (problem === undefined) return;
     this.#count++;
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= this.#windowEndMs) {
+      this.#windowEndMs = nowMs + MALFORMED_LOG_WINDOW_MS;
+      this.#logged.clear();
+    }
     const fields = { bucket, key: key.slice(0, 128), problem };
-    this.#log.state(`malformed ${bucket}/${fields.key}`, "a document cannot be read", fields, "warn");
+    const line = `${bucket}/${fields.key} ${problem}`;
+    if (this.#logged.size > this.#linesMax || this.#logged.has(line)) return;
+    this.#logged.add(line);
+    if (this.#logged.size <= this.#linesMax) this.#log.warn("a document cannot be read", fields);
+    else this.#log.warn("too many documents cannot be read to log each one", { logged: this.#linesMax });
   }
 
   /** Decodes a key. Reports an invalid one and returns undefined. */
@@ -61,9 +93,14 @@ export class Interner {
   // Separate maps: a text from a device could equal the key of an object.
   readonly #texts = new Map<string, string>();
   readonly #values = new Map<string, unknown>();
+  readonly #sizeMax: number;
+
+  constructor(fleetSize: number = FLEET_SIZE_DEFAULT) {
+    this.#sizeMax = INTERNED_TEXTS_MAX + INTERNED_TEXTS_PER_DEVICE * fleetSize;
+  }
 
   text(value: string): string {
-    return intern(this.#texts, value, () => value);
+    return this.#intern(this.#texts, value, () => value);
   }
 
   json<T extends object>(value: T): T {
@@ -72,17 +109,18 @@ export class Interner {
 
   /** Calls `make` only for a new key. Keys must be equal if and only if the values are. */
   sharedBy<T>(key: string, make: () => T): T {
-    return intern(this.#values, key, make) as T;
+    return this.#intern(this.#values, key, make) as T;
   }
-}
 
-function intern<T>(values: Map<string, T>, key: string, make: () => T): T {
-  const known = values.get(key);
-  if (known !== undefined) return known;
-  const value = make();
-  // Bounded, because a device may send new values forever. Past the limit they are simply not shared.
-  if (values.size < INTERNED_TEXTS_MAX) values.set(key, value);
-  return value;
+  #intern<T>(values: Map<string, T>, key: string, make: () => T): T {
+    const known = values.get(key);
+    if (known !== undefined) return known;
+    const value = make();
+    // Devices may send new values forever. Starting over costs one more copy of each value that is still in use.
+    if (values.size >= this.#sizeMax) values.clear();
+    values.set(key, value);
+    return value;
+  }
 }
 
 /** Canonical JSON, so that every operator writes the same bytes. */

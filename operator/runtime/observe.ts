@@ -6,6 +6,7 @@
  */
 import { type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
 import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
@@ -35,18 +36,22 @@ const VOLATILE_MEMBERS: ReadonlySet<string> = new Set(["livenessSince", "lastTra
  * Wraps a bus and a store so that nothing can be written through them.
  *
  * @param print Receives one line per write; a write that repeats unchanged is printed once
+ * @param fleetSize Bounds how many writes are remembered; past that, each may be printed again
  */
 export function observing(
   { bus, store }: { readonly bus: Bus; readonly store: ResourceStore },
   print: (line: string) => void,
+  fleetSize: number = FLEET_SIZE_DEFAULT,
 ): { readonly bus: Bus; readonly store: ResourceStore } {
   const printed = new Map<string, string>();
+  const printedMax = OBSERVED_WRITES_BASE + OBSERVED_WRITES_PER_DEVICE * fleetSize;
   const report: Report = (line) => {
     if (line !== null) {
       const { write, name, ...details } = line;
       const key = `${write} ${name}`;
       const content = JSON.stringify(details, (member, value) => VOLATILE_MEMBERS.has(member) ? undefined : value);
       if (printed.get(key) !== content) print(printable(JSON.stringify(line)));
+      if (printed.size >= printedMax && !printed.has(key)) printed.clear();
       printed.set(key, content);
     }
     return Promise.resolve(OBSERVED);

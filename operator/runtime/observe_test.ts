@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
 import { observing, wasObserved } from "./observe.ts";
@@ -78,4 +79,13 @@ Deno.test("observe: desired state and plans are summarized, and chunks get no li
     { write: "writePlan", name: "run", targets: 2 },
     { write: "writeLeftOut", name: "run", documents: 1 },
   ]);
+});
+
+Deno.test("observe: only a bounded number of printed writes is remembered", async () => {
+  const { lines, store } = await world();
+  const limit = OBSERVED_WRITES_BASE + OBSERVED_WRITES_PER_DEVICE * FLEET_SIZE_DEFAULT;
+  for (let index = 0; index <= limit; index++) await store.delete("Device", `d${index % limit}`);
+  assertEquals(lines.length, limit);
+  for (const name of ["another", "d0"]) await store.delete("Device", name);
+  assertEquals(lines.length, limit + 2);
 });

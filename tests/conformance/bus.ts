@@ -10,6 +10,7 @@ import { BUCKET_KEY_MAX_CHARS } from "../../contracts/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { testBusFaults } from "./bus_faults.ts";
+import { testBusSpace } from "./bus_space.ts";
 import { type BusWorld, bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "./bus_world.ts";
 
 const FLEET_SIZE = 10;
@@ -36,6 +37,7 @@ export function testBus(adapter: string, open: () => Promise<BusWorld>): void {
   testReads(test);
   testBuckets(test);
   testBusFaults(test);
+  testBusSpace(test);
 }
 
 async function codeOf(work: () => Promise<unknown>): Promise<string> {

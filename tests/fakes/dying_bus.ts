@@ -6,7 +6,7 @@
  */
 import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import type { Bus, BusAdmin, BusStatus, KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, Bus, BusAdmin, BusStatus, KvBucket } from "../../lib/bus/port.ts";
 
 /** A bus that dies. */
 export class DyingBus implements Bus, BusAdmin {
@@ -14,6 +14,10 @@ export class DyingBus implements Bus, BusAdmin {
   writes = 0;
   /** Resolves when the program is dead. */
   readonly dead: Promise<void>;
+  readonly space: BucketSpace = {
+    usage: (name) => this.#alive(() => this.#bus.space.usage(name)),
+    purge: (name, entry) => this.#write(name, entry.key, () => this.#bus.space.purge(name, entry)),
+  };
   readonly #bus: Bus & BusAdmin;
   readonly #nth: number;
   readonly #isApplied: boolean;

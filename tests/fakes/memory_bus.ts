@@ -5,7 +5,7 @@
  */
 import { bucketMaxBytes, type BucketName, type BucketSpec } from "../../contracts/buckets.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import type { Bus, BusAdmin, BusStatus, KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, Bus, BusAdmin, BusStatus, KvBucket } from "../../lib/bus/port.ts";
 import { MemoryBucket, type MemoryConnection } from "./memory_bucket.ts";
 import { MemoryStream } from "./memory_stream.ts";
 
@@ -68,6 +68,15 @@ export interface MemoryBusOptions {
 /** One connection to a {@link MemoryBroker}. */
 export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
   readonly broker: MemoryBroker;
+  readonly space: BucketSpace = {
+    usage: (name) =>
+      this.answer(`measure bucket ${name}`, "read", () => {
+        const { maxBytes, usedBytes } = this.stream(name, `measure bucket ${name}`);
+        return { usedBytes, maxBytes };
+      }),
+    purge: (name, entry) =>
+      this.answer(`purge ${name}`, "write", () => this.stream(name, `purge ${name}`).purge(entry)),
+  };
   /** As if the broker were another machine without TLS. */
   loginInClear = false;
   /** When set, the next write gets no answer. */

@@ -6,7 +6,7 @@
 import type { BucketSpec } from "../../contracts/buckets.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
-import type { BusEntry, WriteResult } from "../../lib/bus/port.ts";
+import type { BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
 
 /** Bytes that a real server keeps beside a key and its value, about. */
 const ENTRY_OVERHEAD_BYTES = 64;
@@ -70,6 +70,17 @@ export class MemoryStream {
     this.#bytes = bytesAfter;
     for (const listener of [...this.#listeners]) listener.onEntry(entry);
     return { ok: true, revision };
+  }
+
+  get usedBytes(): number {
+    return this.#bytes;
+  }
+
+  purge({ key, receivedAtMs, revision }: EntryVersion): boolean {
+    const entry = this.#entries.get(key);
+    if (entry?.revision !== revision || entry.receivedAtMs !== (receivedAtMs ?? entry.receivedAtMs)) return false;
+    this.#bytes -= entryBytes(entry);
+    return this.#entries.delete(key);
   }
 
   listen(listener: StreamListener): () => void {

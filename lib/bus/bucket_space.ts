@@ -1,0 +1,47 @@
+/**
+ * Measures buckets and purges single entries through the stream API, which the leader answers even for a full bucket.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { type BusCore, jsonAnswer } from "./bus_core.ts";
+import { apiError } from "./bus_error.ts";
+import type { BucketSpace, BucketUsage, EntryVersion } from "./port.ts";
+
+const NO_MESSAGE = 10_037;
+
+export class NatsBucketSpace implements BucketSpace {
+  readonly #core: BusCore;
+
+  constructor(core: BusCore) {
+    this.#core = core;
+  }
+
+  async usage(bucket: BucketName): Promise<BucketUsage> {
+    const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, `measure bucket ${bucket}`);
+    const { config, state } = info as { config: { max_bytes: number }; state: { bytes: number } };
+    return { usedBytes: state.bytes, maxBytes: config.max_bytes > 0 ? config.max_bytes : Infinity };
+  }
+
+  async purge(bucket: BucketName, { key, receivedAtMs, revision }: EntryVersion): Promise<boolean> {
+    // The server stores such a key literally, but would purge every key that it matches.
+    if (key.split(".").some((token) => token === "*" || token === ">")) return false;
+    const what = `purge ${bucket}/${key}`;
+    const filter = keySubject(bucket, key);
+    // A recreated bucket counts from 1 again, so the bound below would cover its new values.
+    const request = { subject: apiSubject("MSG.GET", bucket), what, data: JSON.stringify({ seq: revision }) };
+    const { error, message } = jsonAnswer(await this.#core.request(request), what);
+    if (error?.err_code === NO_MESSAGE) return false;
+    if (error) throw apiError(error, what);
+    const { subject, time } = message as { subject: string; time: string };
+    if (subject !== filter || (receivedAtMs !== undefined && Date.parse(time) !== receivedAtMs)) return false;
+    // The server purges only below `seq`, which spares a value written since the read.
+    const { purged } = await this.#core.apiCall(apiSubject("PURGE", bucket), { filter, seq: revision + 1 }, what);
+    return Number(purged) > 0;
+  }
+}
+
+function apiSubject(operation: string, bucket: BucketName): string {
+  return `${API_PREFIX}.STREAM.${operation}.${streamName(bucket)}`;
+}

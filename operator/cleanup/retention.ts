@@ -1,0 +1,119 @@
+/**
+ * What each bucket must keep. See docs/decisions/0024-bounded-growth.md.
+ *
+ * @module
+ */
+import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";
+import { DELETION_KEPT_MS, MARKER_MIN_AGE_MS } from "../../contracts/limits.ts";
+import { isTerminalRun } from "../../contracts/task_run.ts";
+import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
+import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
+import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
+import type { OperatorContext } from "../runtime/context.ts";
+
+/** Whether the entry of a key must stay. */
+export type IsNeeded = (key: string) => boolean;
+
+/** The rules of one bucket. Each sweep asks anew what is needed. */
+export interface Retention {
+  readonly bucket: BucketName;
+  /** The keys to sweep. Default all. */
+  readonly filter?: string;
+  /** How long markers stay while the bucket has room; `Infinity` where they expire. Default the minimum. */
+  readonly markerAgeMs?: number;
+  /** The markers that still prove something. Default none. */
+  readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
+  /** For a bucket in which a device can create keys: what it keeps even beyond its budget. */
+  readonly neededOfDevice?: (deviceId: string) => Promise<IsNeeded>;
+}
+
+type Context = Pick<OperatorContext, "bucket" | "fleet" | "store" | "time">;
+
+/** `task-plan` and `task-history` have no rules: nothing deletes from them, and their entries expire. */
+export function retentions(context: Context, deployments: DeploymentCache): Retention[] {
+  return [
+    { bucket: BUCKETS.deploymentStatus, neededOfDevice: (id) => neededReports(context, deployments, id) },
+    ...TASK_WORKLOADS.flatMap(({ intentBucket, statusBucket }): Retention[] => [
+      { bucket: statusBucket, markerAgeMs: Infinity, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
+      { bucket: intentBucket, markerAgeMs: Infinity, neededMarkers: () => neededIntentMarkers(context) },
+    ]),
+    // The generation proves a removal to the device.
+    { bucket: BUCKETS.desiredState },
+    { bucket: BUCKETS.resources, markerAgeMs: DELETION_KEPT_MS, neededMarkers: () => neededDeletions(deployments) },
+    // However long a device was away, it finds that its attempt was withdrawn.
+    { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
+    { bucket: BUCKETS.upgradeStatus },
+    { bucket: BUCKETS.deviceInfo },
+    { bucket: BUCKETS.deviceHeartbeat },
+    // The group source's filter, so that the newest entry that it has seen is the one that stays.
+    { bucket: BUCKETS.deviceGroups, filter: "*" },
+  ];
+}
+
+/** Applies the rule for the markers of resources to the caches' copies of them. */
+export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: DeploymentCache): void {
+  const names = deployments.referencedNames();
+  deployments.deletions.expire((name) => names.has(name));
+  fleet.deletions.expire((id) => deployments.hasWorkloads(id));
+}
+
+/** Workloads are removed only for a deletion that was seen, so its marker must outlive them. */
+function neededDeletions(deployments: DeploymentCache): IsNeeded {
+  const names = deployments.referencedNames();
+  return (key) => {
+    if (key.startsWith(keyPrefix("Device"))) return deployments.hasWorkloads(nameOfKey("Device", key));
+    return key.startsWith(keyPrefix("FleetDeployment")) && names.has(nameOfKey("FleetDeployment", key));
+  };
+}
+
+async function neededReports(context: Context, deployments: DeploymentCache, id: string): Promise<IsNeeded> {
+  // An entry and its report have the same key.
+  const desired = await listKeys(context, BUCKETS.desiredState, `${id}.*`);
+  return (key) => {
+    const [, uid] = splitKey(key);
+    if (desired.has(key)) return true;
+    // After a loss of data, only the reports show that the device runs something that it must not remove.
+    return deployments.held(id).generation === null && deployments.reports(id).get(uid)?.name !== undefined;
+  };
+}
+
+async function neededResults(context: Context, intentBucket: BucketName, id: string): Promise<IsNeeded> {
+  const intents = await listKeys(context, intentBucket, `${id}.*`);
+  const plans = await listKeys(context, BUCKETS.taskPlan, "*");
+  const { ended, running } = await listRuns(context);
+  return (key) => {
+    const [, runId] = splitKey(key);
+    return intents.has(key) || running.has(runId) || (plans.has(runKey(runId)) && !ended.has(runId));
+  };
+}
+
+/** The marker of an intent keeps its run from releasing the device twice. */
+async function neededIntentMarkers(context: Context): Promise<IsNeeded> {
+  const { ended } = await listRuns(context);
+  return (key) => !ended.has(splitKey(key)[1]);
+}
+
+/** A run has `ended` once its record is old enough for every operator to know. A missing run may be in neither set. */
+async function listRuns(context: Context): Promise<Record<"ended" | "running", ReadonlySet<string>>> {
+  const recorded = await listKeys(context, BUCKETS.taskHistory, "*", context.time.nowMs() - MARKER_MIN_AGE_MS);
+  const running = new Set<string>();
+  for (const { metadata, status } of await context.store.list("TaskRun")) {
+    if (status === undefined || !isTerminalRun(status.phase)) running.add(metadata.uid);
+  }
+  // A run that was recorded as deleted comes back when its store is restored.
+  return { ended: recorded.difference(running), running };
+}
+
+/** Reads the bucket, because a cache may lag behind the entries that are being judged. */
+async function listKeys(
+  { bucket }: Context,
+  name: BucketName,
+  filter: string,
+  untilMs = Infinity,
+): Promise<Set<string>> {
+  const keys = new Set<string>();
+  await (await bucket(name)).snapshot(filter, ({ key, receivedAtMs }) => {
+    if (receivedAtMs <= untilMs) keys.add(key);
+  });
+  return keys;
+}

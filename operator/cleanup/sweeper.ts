@@ -1,0 +1,217 @@
+/**
+ * Keeps the buckets from filling up: purges old delete markers and, in a crowded bucket, what a device holds beyond its
+ * budget. A purge names one revision of one key, so it spares later writes and any number of operators can sweep.
+ *
+ * @module
+ */
+import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
+import { accepts } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { deviceId } from "../../contracts/formats.ts";
+import {
+  BUCKET_CHECK_INTERVAL_MS,
+  BUCKET_CROWDED_PERCENT,
+  BUCKET_ENTRY_OVERHEAD_BYTES,
+  MARKER_MIN_AGE_MS,
+  SWEEP_CONCURRENCY,
+  SWEEP_DEVICES_MAX,
+  SWEEP_ENTRIES_MAX,
+  SWEEP_GROWTH_PERCENT,
+  SWEEP_INTERVAL_MS,
+} from "../../contracts/limits.ts";
+import { pause } from "../../lib/async.ts";
+import type { BucketSpace, BusEntry } from "../../lib/bus/port.ts";
+import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
+import type { OperatorContext } from "../runtime/context.ts";
+import { PACING } from "../runtime/work_queue.ts";
+import { expireDeletions, type Retention, retentions } from "./retention.ts";
+
+export interface SweeperContext
+  extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time"> {
+  readonly specs: readonly BucketSpec[];
+  readonly deployments: DeploymentCache;
+  /** Whether the caches and the broker's time can be relied on. */
+  readonly isCurrent: () => boolean;
+}
+
+/** Decides when each bucket is swept. */
+export class Sweeper {
+  readonly #context: SweeperContext;
+  /** Buckets whose routine sweep has not finished. */
+  readonly #due = new Set<BucketName>();
+  /** Buckets that stayed crowded. Reading one of them at every check would cost much and free nothing. */
+  readonly #retries = new Map<
+    BucketName,
+    { readonly atMs: number; readonly pauseMs: number; readonly percent: number }
+  >();
+  #routineAtMs: number;
+
+  constructor(context: SweeperContext) {
+    this.#context = context;
+    this.#routineAtMs = context.clock.monotonicMs() + SWEEP_INTERVAL_MS;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { clock, isCurrent } = this.#context;
+    while (!signal.aborted) {
+      const pauseMs = isCurrent() ? BUCKET_CHECK_INTERVAL_MS : PACING.retry.minMs;
+      await this.check(signal);
+      await pause(clock, pauseMs, signal);
+    }
+  }
+
+  /** Sweeps the buckets that are due or crowded, one at a time. Failures are logged and left to the next check. */
+  async check(signal: AbortSignal): Promise<void> {
+    const { clock, deployments, isCurrent, log, space } = this.#context;
+    if (!isCurrent()) return;
+    const rules = retentions(this.#context, deployments);
+    if (clock.monotonicMs() >= this.#routineAtMs) {
+      this.#routineAtMs = clock.monotonicMs() + SWEEP_INTERVAL_MS;
+      expireDeletions(this.#context, deployments);
+      for (const { bucket, markerAgeMs } of rules) if (markerAgeMs !== Infinity) this.#due.add(bucket);
+    }
+    if (space === undefined) return;
+    for (const rule of rules) {
+      const { bucket } = rule;
+      const sweep = new Sweep(this.#context, space, rule, signal);
+      if (sweep.isInterrupted) return;
+      try {
+        await this.#checkBucket(bucket, sweep);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        log.state(`sweep ${bucket}`, "cannot sweep a bucket", { bucket, error: errorText(error) }, "warn");
+      }
+    }
+  }
+
+  async #checkBucket(bucket: BucketName, sweep: Sweep): Promise<void> {
+    const { clock, log } = this.#context;
+    let percent = await sweep.usedPercent();
+    const retry = this.#retries.get(bucket);
+    const isPaused = retry !== undefined && clock.monotonicMs() < retry.atMs &&
+      percent < retry.percent + SWEEP_GROWTH_PERCENT;
+    if (percent > 0 && (this.#due.has(bucket) || (percent >= BUCKET_CROWDED_PERCENT && !isPaused))) {
+      const { hasMore, purged } = await sweep.run(percent >= BUCKET_CROWDED_PERCENT);
+      if (purged > 0) log.info("bucket swept", { bucket, purged });
+      if (sweep.isInterrupted) return;
+      if (hasMore) this.#due.add(bucket);
+      else this.#due.delete(bucket);
+      percent = await sweep.usedPercent();
+      const pauseMs = purged > 0 || retry === undefined
+        ? MARKER_MIN_AGE_MS
+        : Math.min(2 * retry.pauseMs, SWEEP_INTERVAL_MS);
+      this.#retries.set(bucket, { atMs: clock.monotonicMs() + pauseMs, pauseMs, percent });
+    }
+    if (percent >= BUCKET_CROWDED_PERCENT) {
+      return log.state(`sweep ${bucket}`, "a bucket is nearly full: raise fleetSize", { bucket }, "warn");
+    }
+    this.#retries.delete(bucket);
+    log.state(`sweep ${bucket}`, "a bucket has room", { bucket }, "debug");
+  }
+}
+
+/** An entry without its value, which would pin a network buffer. */
+type Listed = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
+
+/** One sweep of one bucket. */
+class Sweep {
+  readonly #context: SweeperContext;
+  readonly #space: BucketSpace;
+  readonly #rule: Retention;
+  readonly #signal: AbortSignal;
+  readonly #watchedSinceMs: number | null;
+
+  constructor(context: SweeperContext, space: BucketSpace, rule: Retention, signal: AbortSignal) {
+    this.#context = context;
+    this.#space = space;
+    this.#rule = rule;
+    this.#signal = signal;
+    this.#watchedSinceMs = context.time.watchedSinceMs;
+  }
+
+  /** After an outage, however short, what was found to be needed may have changed. */
+  get isInterrupted(): boolean {
+    const { isCurrent, time } = this.#context;
+    return this.#signal.aborted || !isCurrent() || time.watchedSinceMs !== this.#watchedSinceMs;
+  }
+
+  async usedPercent(): Promise<number> {
+    const { maxBytes, usedBytes } = await this.#space.usage(this.#rule.bucket);
+    return 100 * usedBytes / maxBytes;
+  }
+
+  async run(isCrowded: boolean): Promise<{ purged: number; hasMore: boolean }> {
+    const { bucket, filter = ">", markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
+    const untilMs = this.#context.time.nowMs() - (isCrowded ? MARKER_MIN_AGE_MS : markerAgeMs);
+    const isNeeded = await neededMarkers?.();
+    const markers: Listed[] = [];
+    const bytesByDevice = new Map<string, number>();
+    const lastRevision = await this.#list(filter, (entry) => {
+      if (entry.deleted && entry.receivedAtMs <= untilMs && !isNeeded?.(entry.key)) {
+        if (markers.length < SWEEP_ENTRIES_MAX) markers.push(entry);
+      } else if (isCrowded && neededOfDevice !== undefined) {
+        const [id] = splitKey(entry.key);
+        bytesByDevice.set(id, (bytesByDevice.get(id) ?? 0) + entry.sizeBytes);
+      }
+    });
+    // The newest entry stays: readers take a bucket that ends too early for a lagging replica.
+    const purged = await this.#purge(markers.filter(({ revision }) => revision < lastRevision));
+    // Values go only if the markers were not enough.
+    if (markers.length === SWEEP_ENTRIES_MAX) return { purged, hasMore: true };
+    return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };
+  }
+
+  async #trimLargest(bytesByDevice: ReadonlyMap<string, number>): Promise<number> {
+    const budgetBytes = this.#context.specs.find(({ name }) => name === this.#rule.bucket)?.bytesPerDevice ?? Infinity;
+    const over = [...bytesByDevice].filter(([id, sizeBytes]) => sizeBytes > budgetBytes && accepts(deviceId, id));
+    let purged = 0;
+    for (const [id] of over.sort(([, a], [, b]) => b - a).slice(0, SWEEP_DEVICES_MAX)) {
+      if (this.isInterrupted || await this.usedPercent() < BUCKET_CROWDED_PERCENT) break;
+      purged += await this.#trim(id, budgetBytes);
+    }
+    return purged;
+  }
+
+  /** Purges a device's oldest entries until the rest fit its budget or are needed. */
+  async #trim(id: string, budgetBytes: number): Promise<number> {
+    const { bucket, neededOfDevice } = this.#rule;
+    const entries = new Map<string, Listed>();
+    await this.#list(`${id}.*`, (entry) => {
+      entries.delete(entry.key);
+      if (entries.size < SWEEP_ENTRIES_MAX) entries.set(entry.key, entry);
+    });
+    // After the listing, so that it knows of whatever caused an entry.
+    const isNeeded = await neededOfDevice?.(id) ?? (() => true);
+    let sizeBytes = entries.values().reduce((sum, entry) => sum + entry.sizeBytes, 0);
+    const excess: Listed[] = [];
+    for (const entry of entries.values()) {
+      if (sizeBytes <= budgetBytes) break;
+      if (isNeeded(entry.key)) continue;
+      excess.push(entry);
+      sizeBytes -= entry.sizeBytes;
+    }
+    const purged = await this.#purge(excess);
+    if (purged > 0) this.#context.log.warn("a device exceeded its budget", { bucket, device: id, budgetBytes, purged });
+    return purged;
+  }
+
+  /** Lists values and markers, oldest first. @returns the newest revision */
+  async #list(filter: string, onEntry: (entry: Listed) => void): Promise<number> {
+    const bucket = await this.#context.bucket(this.#rule.bucket);
+    const { lastRevision } = await bucket.snapshot(filter, ({ deleted, key, receivedAtMs, revision, value }) => {
+      const sizeBytes = key.length + value.length + BUCKET_ENTRY_OVERHEAD_BYTES;
+      onEntry({ deleted, key, receivedAtMs, revision, sizeBytes });
+    }, 1);
+    return lastRevision;
+  }
+
+  async #purge(entries: readonly Listed[]): Promise<number> {
+    let purged = 0;
+    for (let start = 0; start < entries.length && !this.isInterrupted; start += SWEEP_CONCURRENCY) {
+      const batch = entries.slice(start, start + SWEEP_CONCURRENCY);
+      const results = await Promise.all(batch.map((entry) => this.#space.purge(this.#rule.bucket, entry)));
+      purged += results.filter(Boolean).length;
+    }
+    return purged;
+  }
+}

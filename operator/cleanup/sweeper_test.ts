@@ -1,0 +1,180 @@
+import { assert, assertEquals } from "@std/assert";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import {
+  BUCKET_CROWDED_PERCENT,
+  DELETION_KEPT_MS,
+  DEPLOYMENT_STATUS_AVERAGE_BYTES,
+  MARKER_MIN_AGE_MS,
+  SWEEP_ENTRIES_MAX,
+  SWEEP_INTERVAL_MS,
+} from "../../contracts/limits.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
+import { runSpec } from "../../tests/fakes/task_samples.ts";
+import { DeploymentCache } from "../deployments/deployment_cache.ts";
+import { FleetCache } from "../devices/fleet_cache.ts";
+import { Sweeper, type SweeperContext } from "./sweeper.ts";
+
+const REPORTS = BUCKETS.deploymentStatus;
+const ENTRY = { name: "web", generation: 1, digest: "", revision: 1 };
+const REPORT = { name: "db", phase: "ready", receivedAtMs: 0, revision: 1 } as const;
+
+async function open(changes: Partial<SweeperContext> = {}) {
+  const clock = new FakeClock();
+  const bus = new MemoryBroker(() => clock.nowMs()).connect();
+  await bus.ensureBuckets(BUCKET_SPECS, 1, 1);
+  const reads: BucketName[] = [];
+  const context: SweeperContext = {
+    ...new FakeOperatorContext({ clock, fleet: new FleetCache(clock) }).context,
+    bucket: (name) => {
+      reads.push(name);
+      return bus.bucket(name);
+    },
+    store: new EmbeddedStore(await bus.bucket(BUCKETS.resources)),
+    space: bus.space,
+    specs: BUCKET_SPECS,
+    deployments: new DeploymentCache(clock),
+    isCurrent: () => true,
+    ...changes,
+  };
+  const sweeper = new Sweeper(context);
+  const stream = (name: BucketName) => bus.stream(name, "test");
+  return {
+    ...context,
+    bus,
+    reads,
+    put(name: BucketName, keys: string[], sizeBytes = 1) {
+      for (const key of keys) stream(name).write(key, new Uint8Array(sizeBytes), null, false);
+    },
+    delete(name: BucketName, keys: string[]) {
+      for (const key of keys) stream(name).write(key, new Uint8Array(), null, true);
+    },
+    /** Resizes a bucket so that it is this full. */
+    fillTo: (name: BucketName, percent = 100) =>
+      stream(name).maxBytes = Math.floor(100 * stream(name).usedBytes / percent),
+    keys: (name: BucketName) => stream(name).matching(">").map(({ key }) => key),
+    async checkAfter(ms: number) {
+      await clock.advance(ms);
+      await sweeper.check(new AbortController().signal);
+    },
+  };
+}
+
+Deno.test("every bucket whose entries do not expire loses its old markers, except its newest entry", async () => {
+  const world = await open();
+  const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name);
+  for (const name of names) {
+    world.put(name, ["value"]);
+    world.delete(name, ["old", "newest"]);
+  }
+  await world.checkAfter(SWEEP_INTERVAL_MS - 1);
+  assertEquals(world.reads, []);
+  await world.checkAfter(1);
+  assertEquals(names.filter((name) => world.keys(name).includes("old")), [BUCKETS.resources]);
+  await world.checkAfter(DELETION_KEPT_MS);
+  for (const name of names) assertEquals(world.keys(name), ["value", "newest"]);
+});
+
+for (const [percent, ageMs] of [[-1, 0], [0, -1], [0, 0], [1, 1]] as const) {
+  Deno.test(`a marker goes early if the bucket is crowded (${percent}) and watches have seen it (${ageMs})`, async () => {
+    const world = await open();
+    world.delete(REPORTS, ["d1.a", "d1.b"]);
+    world.fillTo(REPORTS, BUCKET_CROWDED_PERCENT + percent);
+    await world.checkAfter(MARKER_MIN_AGE_MS + ageMs);
+    assertEquals(world.keys(REPORTS).includes("d1.a"), percent < 0 || ageMs < 0);
+  });
+}
+
+Deno.test("a deletion stays, in a full bucket and in the caches, while anything refers to its resource", async () => {
+  const world = await open();
+  const { deployments, fleet } = world;
+  const needed = ["fleetdeployment.web", "fleetdeployment.db", "device.d1", "device.d2", "device.d3"];
+  world.delete(BUCKETS.resources, [...needed, "fleetdeployment.old", "device.d4", "agentrelease.web", "newest"]);
+  world.fillTo(BUCKETS.resources);
+  deployments.putEntry("d1", "a", ENTRY);
+  deployments.putReport("d2", "b", REPORT);
+  deployments.putGeneration("d3", { revision: 1, value: { generation: 1, entries: 1 } });
+  deployments.putGeneration("d4", { revision: 1, value: { generation: 1, entries: 0 } });
+  for (const name of ["web", "old"]) deployments.dropDeployment(name, true);
+  for (const id of ["d1", "d4"]) fleet.markDeleted(id);
+  const cached = () =>
+    ["web", "old", "d1", "d4"].filter((name) => deployments.isDeleted(name) || fleet.isDeleted(name));
+  await world.checkAfter(DELETION_KEPT_MS - SWEEP_INTERVAL_MS);
+  assertEquals(cached().length, 4);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals([world.keys(BUCKETS.resources), cached()], [[...needed, "newest"], ["web", "d1"]]);
+});
+
+Deno.test("a withdrawn attempt stays marked while its device is known", async () => {
+  const world = await open();
+  world.fleet.dropDevice("d1", "malformed");
+  world.delete(BUCKETS.upgradeIntent, ["d1", "d2", "newest"]);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals(world.keys(BUCKETS.upgradeIntent), ["d1", "newest"]);
+});
+
+Deno.test("intent markers and results stay until their run is known to have ended", async () => {
+  const world = await open();
+  const created = await world.store.create("TaskRun", { name: "restored", labels: {}, spec: runSpec() });
+  assert(created.ok);
+  const restored = created.resource.metadata.uid;
+  const kept = [`d1.${restored}`, "d1.missing", "d1.recent"];
+  world.put(BUCKETS.taskPlan, [restored, "missing", "recent", "ended", "draining"]);
+  world.put(BUCKETS.taskHistory, [restored, "ended", "draining"]);
+  world.delete(BUCKETS.systemUpgradeIntent, [...kept, "d1.ended"]);
+  world.put(BUCKETS.systemUpgradeIntent, ["d1.draining"]);
+  world.put(BUCKETS.systemUpgradeStatus, [...kept, "d1.draining", "d1.ended", "d1.invented"], 40_000);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  world.put(BUCKETS.taskHistory, ["recent"]);
+  for (const name of [BUCKETS.systemUpgradeIntent, BUCKETS.systemUpgradeStatus]) {
+    assert(world.keys(name).includes("d1.ended"));
+    world.fillTo(name);
+    await world.checkAfter(0);
+    assertEquals(world.keys(name), [...kept, "d1.draining"]);
+  }
+});
+
+Deno.test("only a crowded bucket takes values, and only the oldest unneeded ones of its largest device", async () => {
+  const world = await open();
+  world.put(BUCKETS.desiredState, ["d1.desired"]);
+  world.deployments.putReport("d1", "unknown", REPORT);
+  world.put(REPORTS, ["d2.large"], 2 * DEPLOYMENT_STATUS_AVERAGE_BYTES);
+  world.put(REPORTS, ["d1.desired", "d1.unknown", ...Array.from({ length: 20 }, (_, index) => `d1.${index}`)], 2_500);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals(world.keys(REPORTS).length, 23);
+  world.fillTo(REPORTS);
+  await world.checkAfter(0);
+  assertEquals(world.keys(REPORTS), ["d2.large", "d1.desired", "d1.unknown", "d1.19"]);
+});
+
+Deno.test("a bucket that stays crowded is read less and less often, unless it grows", async () => {
+  const world = await open();
+  world.put(REPORTS, ["d1.a"], 1_000);
+  world.fillTo(REPORTS, 80);
+  for (let checks = 0; checks < 8; checks++) await world.checkAfter(MARKER_MIN_AGE_MS);
+  assertEquals(world.reads.length, 4);
+  world.put(REPORTS, ["d1.b"], 100);
+  await world.checkAfter(0);
+  assertEquals(world.reads.length, 5);
+});
+
+Deno.test("the next check continues a sweep that failed, or that had too many markers", async () => {
+  const world = await open();
+  world.delete(REPORTS, Array.from({ length: SWEEP_ENTRIES_MAX + 2 }, (_, index) => `d1.${index}`));
+  world.bus.breakNextSnapshot = true;
+  for (const [afterMs, left] of [[SWEEP_INTERVAL_MS, SWEEP_ENTRIES_MAX + 2], [0, 2], [0, 1]] as const) {
+    await world.checkAfter(afterMs);
+    assertEquals(world.keys(REPORTS).length, left);
+  }
+});
+
+Deno.test("nothing is purged in observe mode, or while a cache is stale", async () => {
+  for (const changes of [{ space: undefined }, { isCurrent: () => false }]) {
+    const world = await open(changes);
+    world.delete(REPORTS, ["d1.a", "d1.b"]);
+    await world.checkAfter(SWEEP_INTERVAL_MS);
+    assertEquals(world.keys(REPORTS), ["d1.a", "d1.b"]);
+  }
+});

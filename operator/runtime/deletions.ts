@@ -1,0 +1,31 @@
+import { DELETION_KEPT_MS } from "../../contracts/limits.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+
+/** The names of resources whose deletion was seen. No watch reports a purged marker, so they expire by age. */
+export class Deletions {
+  readonly #clock: Clock;
+  readonly #seenAtMs = new Map<string, number>();
+
+  constructor(clock: Clock = systemClock) {
+    this.#clock = clock;
+  }
+
+  has(name: string): boolean {
+    return this.#seenAtMs.has(name);
+  }
+
+  add(name: string): void {
+    this.#seenAtMs.set(name, this.#clock.monotonicMs());
+  }
+
+  delete(name: string): void {
+    this.#seenAtMs.delete(name);
+  }
+
+  expire(isNeeded: (name: string) => boolean): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [name, seenAtMs] of this.#seenAtMs) {
+      if (nowMs - seenAtMs >= DELETION_KEPT_MS && !isNeeded(name)) this.#seenAtMs.delete(name);
+    }
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * The part of the bus's conformance suite that measures and purges.
+ *
+ * @module
+ */
+import { assert, assertEquals } from "@std/assert";
+import { bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "./bus_world.ts";
+
+const { name } = SMALL_BUCKET;
+
+export function testBusSpace(test: RegisterTest): void {
+  test("purge() frees a value or a marker, and watches go on without hearing of it", async ({ bus }) => {
+    await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
+    const bucket = await bus.bucket(name);
+    await bucket.put("a", bytes("1"));
+    await bucket.delete("b");
+    const watches = ["a", ">"].map((filter) => new WatchTaker(bucket, filter));
+    for (const watch of watches) await watch.takeUntil("current");
+    assert((await bus.space.usage(name)).usedBytes > 0);
+    assert(await bus.space.purge(name, { key: "b", revision: 2 }));
+    assert(await bus.space.purge(name, { key: "a", revision: 1 }));
+    assertEquals(await bus.space.usage(name), { usedBytes: 0, maxBytes: SMALL_BUCKET.baseBytes });
+    assertEquals(await bucket.create("a", bytes("2")), { ok: true, revision: 3 });
+    for (const watch of watches) {
+      assertEquals(await watch.next(), "a=2@3");
+      await watch.end();
+    }
+  });
+
+  test("purge() spares everything but the entry that it names", async ({ bus }) => {
+    const bucket = await bus.bucket(name);
+    await bucket.delete("a");
+    await bucket.put("a", bytes("new"));
+    await bucket.put("b", bytes("other"));
+    for (
+      const entry of [
+        { key: "a", revision: 1 },
+        { key: "*", revision: 3 },
+        // As listed before the bucket was recreated.
+        { key: "a", revision: 2, receivedAtMs: 1 },
+        { key: "a", revision: 3 },
+        { key: "a", revision: 9 },
+      ]
+    ) assertEquals(await bus.space.purge(name, entry), false);
+    assertEquals([text(await bucket.get("a")), text(await bucket.get("b"))], ["new", "other"]);
+  });
+
+  test("create() succeeds, and its value stays, while the key's marker is purged", async ({ bus }) => {
+    const bucket = await bus.bucket(name);
+    for (let round = 0; round < 60; round++) {
+      const marker = await bucket.delete("a");
+      assert(marker.ok);
+      const create = async () => {
+        // Varies which of its requests the purge overtakes.
+        for (let reads = 0; reads < round % 3; reads++) await bucket.get("a");
+        return await bucket.create("a", bytes("new"));
+      };
+      const [, created] = await Promise.all([bus.space.purge(name, { key: "a", revision: marker.revision }), create()]);
+      assertEquals([created.ok, text(await bucket.get("a"))], [true, "new"]);
+    }
+  });
+}
