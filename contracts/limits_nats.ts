@@ -38,6 +38,17 @@ export const SNAPSHOT_HEARTBEAT_MS = 250;
  * consumer on a live one, at the cost of one message per watch and device.
  */
 export const WATCH_HEARTBEAT_MS = 30 * SECOND_MS;
+/**
+ * The same interval for the operator and `fleetctl` in a cluster, in ms. A consumer can die with another server while
+ * the connection stays up. Any shorter, and a busy server's pause would make the operator list the whole fleet again.
+ */
+export const CLUSTER_WATCH_HEARTBEAT_MS = 5 * SECOND_MS;
+/** Longest time that `fleetctl` repeats a read while a bucket has no leader, in ms. An election takes 4 to 9 s. */
+export const LEADER_WAIT_MS = 15 * SECOND_MS;
+/** First timeout of a request that may have gone to a dead server of a cluster, in ms: several slow round trips. */
+export const FAILOVER_TIMEOUT_MIN_MS = SECOND_MS;
+/** Pause before asking a cluster without a leader again, in ms: short compared with an election. */
+export const FAILOVER_PAUSE_MS = 250;
 /** Heartbeats that may be missed before a watch restarts. */
 export const WATCH_HEARTBEATS_MISSED_MAX = 2;
 /** Time after which the server drops a consumer that nobody listens to, in ms. */

@@ -22,6 +22,8 @@ interface BusRequest {
   readonly headers?: MsgHdrs | undefined;
   /** A write that gets no answer has an unknown outcome. */
   readonly isWrite?: boolean;
+  /** Default: the request timeout of the bounds. */
+  readonly timeoutMs?: number | undefined;
 }
 
 type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError };
@@ -29,6 +31,8 @@ type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError
 export class BusCore {
   readonly options: ResolvedBusOptions;
   readonly connection: NatsConnection;
+  /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
+  readonly leaderReadsDenied = new Set<BucketName>();
   readonly #client: NatsClient;
   readonly #lifetime: AbortController;
   readonly #listeners = new Set<(status: BusStatus) => void>();
@@ -53,6 +57,11 @@ export class BusCore {
     return this.#client.connected;
   }
 
+  /** Whether the server belongs to a cluster, where buckets have leaders and replicas. */
+  get clustered(): boolean {
+    return Boolean(this.connection.info?.cluster);
+  }
+
   get loginInClear(): boolean {
     const { auth } = this.options;
     const { transport } = this.#client;
@@ -75,6 +84,7 @@ export class BusCore {
       if (status.type === "disconnect") {
         const lost = new Error("the connection was lost");
         for (const reject of this.#pending) reject(lost);
+        this.leaderReadsDenied.clear();
       }
       const known = busStatus(status);
       if (known !== null && !this.closing.aborted) this.emit(known);
@@ -110,21 +120,21 @@ export class BusCore {
     }
   }
 
-  request({ subject, what, data, headers, isWrite }: BusRequest): Promise<Msg> {
-    const timeout = this.options.bounds.requestTimeoutMs;
+  request({ subject, what, data, headers, isWrite, timeoutMs }: BusRequest): Promise<Msg> {
+    const timeout = timeoutMs ?? this.options.bounds.requestTimeoutMs;
     const options = headers === undefined ? { timeout } : { timeout, headers };
     return this.call(what, () => this.connection.request(subject, data, options), isWrite);
   }
 
   /** Sends a request to one of the server's JSON APIs, and throws if the answer is an error. */
-  async apiCall(subject: string, body: unknown, what: string): Promise<ApiAnswer> {
+  async apiCall(subject: string, body: unknown, what: string, timeoutMs?: number): Promise<ApiAnswer> {
     const data = body === null ? "" : JSON.stringify(body);
-    const answer = jsonAnswer(await this.request({ subject, what, data }), what);
+    const answer = jsonAnswer(await this.request({ subject, what, data, timeoutMs }), what);
     if (answer.error) throw apiError(answer.error, what);
     return answer;
   }
 
-  /** Reads the newest value or deletion under a key or a filter; null if there is none. */
+  /** Reads the newest value or deletion under a key or a filter from any replica; null if there is none. */
   async directGet(bucket: BucketName, filter: string): Promise<{ message: Msg; revision: number } | null> {
     const what = `read ${bucket}/${filter}`;
     const message = await this.request({ subject: directGetSubject(await this.apiPrefix(), bucket, filter), what });

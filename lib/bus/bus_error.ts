@@ -16,6 +16,7 @@ type BusErrorCode =
   | "E_BUS_TOO_LARGE"
   | "E_BUS_KEY"
   | "E_BUS_NO_BUCKET"
+  | "E_BUS_NO_LEADER"
   | "E_BUS_BUCKET_CONFLICT"
   | "E_BUS_SNAPSHOT_INCOMPLETE"
   | "E_BUS_REJECTED"
@@ -44,12 +45,19 @@ export interface ApiError {
 /** The JetStream error codes that we handle. */
 export const API_ERROR = {
   streamNotFound: 10_059,
-  wrongLastSequence: 10_071,
+  messageNotFound: 10_037,
+  storeFailed: 10_077,
   messageTooLarge: 10_054,
 } as const;
 
+/** A lost compare-and-set: the key has another revision, or a cluster is still replicating another write to it. */
+export const CONFLICT_CODES: ReadonlySet<number | undefined> = new Set([10_071, 10_164]);
+
+/** `system temporarily unavailable`, `cluster can not handle request`, `stream is offline`. */
+const NO_LEADER_CODES: ReadonlySet<number> = new Set([10_008, 10_009, 10_118]);
+
 /** Stream or account limits: `insufficient resources`, `maximum bytes exceeded`, memory and storage resources. */
-const FULL_CODES: ReadonlySet<number> = new Set([10_023, 10_028, 10_047, 10_077]);
+const FULL_CODES: ReadonlySet<number> = new Set([10_023, 10_028, 10_047, API_ERROR.storeFailed]);
 
 /** @param what The failed action, for the message: "read device-info/device-1" */
 export function apiError(error: ApiError, what: string): FleetError {
@@ -57,6 +65,7 @@ export function apiError(error: ApiError, what: string): FleetError {
   const code = error.err_code ?? 0;
   if (code === API_ERROR.streamNotFound) return busError("E_BUS_NO_BUCKET", text);
   if (code === API_ERROR.messageTooLarge) return busError("E_BUS_TOO_LARGE", text);
+  if (NO_LEADER_CODES.has(code)) return busError("E_BUS_NO_LEADER", text);
   if (FULL_CODES.has(code)) return busError("E_BUS_FULL", text);
   return busError("E_BUS_REJECTED", text);
 }

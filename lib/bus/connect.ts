@@ -144,6 +144,7 @@ async function connectTo(
       // The transport resolves names.
       resolve: false,
       dialContext: { signal: lifetime.signal, caFile, tlsRequired, onStep: (next) => step = next },
+      configuredHost: new URL(server).hostname.replace(/^\[|\]$/g, ""),
       onDialFailure: (error) => core?.emit({ kind: "error", message: errorText(error) }),
       onHangUp: () => client.abortLogin(),
     };

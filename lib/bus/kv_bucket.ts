@@ -6,13 +6,14 @@
  */
 import type { MsgHdrs } from "@nats-io/nats-core";
 import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
-import { API_ERROR, apiError, busError } from "./bus_error.ts";
+import { API_ERROR, apiError, busError, CONFLICT_CODES } from "./bus_error.ts";
 import { checkFilter, checkKey } from "./key.ts";
 import { headers } from "./nats_core.ts";
+import { OPERATION_HEADER, readNewest } from "./newest.ts";
 import type { BusEntry, KvBucket, WatchEvent, WriteResult } from "./port.ts";
-import { OPERATION_HEADER } from "./push_reader.ts";
 import { readSnapshot, type SnapshotResult } from "./snapshot.ts";
 import { watchKeys } from "./watch.ts";
 
@@ -75,15 +76,8 @@ export class NatsBucket implements KvBucket {
   /** The newest value or deletion of a key. */
   async #newest(key: string): Promise<BusEntry | null> {
     checkKey(key);
-    const found = await this.#core.directGet(this.name, key);
-    if (found === null) return null;
-    const { message, revision } = found;
-    const receivedAtMs = Date.parse(message.headers?.get("Nats-Time-Stamp") ?? "");
-    if (Number.isNaN(receivedAtMs)) {
-      throw busError("E_BUS_REJECTED", `Cannot read ${this.name}/${key}: the answer has no timestamp`);
-    }
-    const deleted = (message.headers?.get(OPERATION_HEADER) ?? "") !== "";
-    return { key, value: deleted ? EMPTY : message.data, revision, receivedAtMs, deleted };
+    const newest = await readNewest(this.#core, this.name, key);
+    return newest === null ? null : { key, ...newest };
   }
 
   async #write(key: string, value: Uint8Array, expected: number | null, isDeletion: boolean): Promise<WriteResult> {
@@ -99,12 +93,31 @@ export class NatsBucket implements KvBucket {
       data: value,
       headers: writeHeaders(expected, isDeletion),
       isWrite: true,
+    }).catch(async (error) => {
+      if (!isFleetError(error, "E_BUS_NO_BUCKET") || !await this.#isLeaderless(key)) throw error;
+      throw busError("E_BUS_NO_LEADER", `Cannot ${what}: the bucket has no leader`, error);
     });
     const { error, seq } = jsonAnswer(message, what);
-    if (error?.err_code === API_ERROR.wrongLastSequence) return { ok: false };
+    if (CONFLICT_CODES.has(error?.err_code)) return { ok: false };
+    if (error?.err_code === API_ERROR.storeFailed && error.description?.includes("maximum bytes")) {
+      // Without the key, so that it is logged once. Deleting is no remedy: a full replicated bucket may refuse that too.
+      throw busError("E_BUS_FULL", `Cannot write ${this.name}: the bucket is full; raise the operator's fleetSize`);
+    }
     if (error) throw apiError(error, what);
     if (typeof seq !== "number") throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision`);
     return { ok: true, revision: seq };
+  }
+
+  /** Only a leader listens for writes, so in a cluster a write that nobody receives does not prove the bucket gone. */
+  async #isLeaderless(key: string): Promise<boolean> {
+    if (!this.#core.clustered) return false;
+    try {
+      // A replica answers at once, even during an election. Without one, only the cluster knows the bucket.
+      await this.#core.directGet(this.name, key).catch(() => this.#newest(key));
+      return true;
+    } catch (error) {
+      return !isFleetError(error, "E_BUS_NO_BUCKET");
+    }
   }
 }
 

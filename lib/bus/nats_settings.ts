@@ -115,6 +115,8 @@ export interface BusBounds {
   readonly maxPingsOut: number;
   readonly snapshotStallMs: number;
   readonly watchHeartbeatMs: number;
+  /** How long a read waits for a cluster to elect a leader. Default 0, for programs that retry by themselves. */
+  readonly leaderWaitMs: number;
 }
 
 export interface BusOptions {
@@ -148,6 +150,7 @@ const DEFAULT_BOUNDS: BusBounds = {
   maxPingsOut: NATS_MAX_PINGS_OUT,
   snapshotStallMs: SNAPSHOT_STALL_TIMEOUT_MS,
   watchHeartbeatMs: WATCH_HEARTBEAT_MS,
+  leaderWaitMs: 0,
 };
 
 /** {@link BusOptions} with defaults filled in and checked. */

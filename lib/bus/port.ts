@@ -5,7 +5,7 @@
  * `E_BUS_UNKNOWN_OUTCOME` for a write that may or may not have been applied (reread before acting on it), `E_BUS_AUTH`,
  * `E_BUS_FULL`, `E_BUS_TOO_LARGE`, `E_BUS_KEY`, `E_BUS_NO_BUCKET`, `E_BUS_SNAPSHOT_INCOMPLETE`, `E_BUS_REJECTED` (any
  * other refusal by the server) and `E_BUS_CLOSED`. While disconnected, a write fails at once with `E_BUS_UNREACHABLE`
- * and is not applied.
+ * and is not applied. Nor is one that fails with `E_BUS_NO_LEADER`, while a cluster holds an election or has no quorum.
  *
  * @module
  */
@@ -43,7 +43,10 @@ export type WatchEvent =
 /** One bucket. It must exist; binding never creates it. */
 export interface KvBucket {
   readonly name: BucketName;
-  /** The newest value, or null when there is none or it is deleted. */
+  /**
+   * The newest value, or null when there is none or it is deleted. In a cluster the bucket's leader answers. A device,
+   * or a login that may not ask the leader, gets the answer of any replica, which may lag.
+   */
   get(key: string): Promise<BusEntry | null>;
   /** Writes unconditionally, for documents with a single writer. @returns the revision */
   put(key: string, value: Uint8Array): Promise<number>;

@@ -12,18 +12,18 @@
  */
 import type { Msg, Subscription } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
-import type { FleetError } from "../../contracts/errors.ts";
+import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { CONSUMER_IDLE_MS } from "../../contracts/limits.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import { CaughtUp, deliveryStart, parseDelivery } from "./delivery.ts";
+import { acrossFailover } from "./failover.ts";
 import { createInbox } from "./nats_core.ts";
+import { OPERATION_HEADER, readNewest } from "./newest.ts";
 import type { BusEntry } from "./port.ts";
 
 const NANOS_PER_MS = 1_000_000;
-/** Marks a deletion. */
-export const OPERATION_HEADER = "KV-Operation";
 
 /** None of these may throw. */
 interface PushHandlers {
@@ -60,21 +60,26 @@ export class PushReader {
   readonly #caughtUp: CaughtUp;
   #deliveryStart = -1;
   #consumerSequence = 0;
-  #sawMessage = true;
+  #sawMessage = false;
   #silentIntervals = 0;
   #created = false;
   #done = false;
 
   /** Entries may arrive before this returns. If it throws, nothing is left open. */
-  static async open(core: BusCore, source: PushSource, handlers: PushHandlers): Promise<PushReader> {
-    const reader = new PushReader(core, source, handlers);
-    try {
-      await reader.#create();
-      return reader;
-    } catch (error) {
-      reader.close();
-      throw error;
-    }
+  static open(core: BusCore, source: PushSource, handlers: PushHandlers): Promise<PushReader> {
+    const { bounds, deviceId } = core.options;
+    // A cluster goes on placing consumers on a dead server for a while. Devices retry more slowly, as they are many.
+    const windowMs = deviceId === undefined ? Math.max(bounds.leaderWaitMs, bounds.requestTimeoutMs) : 0;
+    return acrossFailover(core, windowMs, async (timeoutMs) => {
+      const reader = new PushReader(core, source, handlers);
+      try {
+        await reader.#create(timeoutMs);
+        return reader;
+      } catch (error) {
+        reader.close();
+        throw error;
+      }
+    });
   }
 
   private constructor(core: BusCore, source: PushSource, handlers: PushHandlers) {
@@ -85,7 +90,7 @@ export class PushReader {
     this.#consumer = `${consumerNamePrefix}${crypto.randomUUID()}`;
     this.#inbox = createInbox(deliveryPrefix);
     this.#keyStart = keySubject(source.bucket, "").length;
-    const newestRevision = async () => (await core.directGet(source.bucket, source.filter))?.revision ?? 0;
+    const newestRevision = async () => (await readNewest(core, source.bucket, source.filter))?.revision ?? 0;
     this.#caughtUp = new CaughtUp(newestRevision, handlers.onCaughtUp);
     // Messages sent while disconnected are lost, and the server soon drops the consumer.
     this.#unlisten = core.onStatus((status) => {
@@ -98,7 +103,7 @@ export class PushReader {
     this.#end(busError("E_BUS_CLOSED", `Cannot read ${this.#source.bucket}: the connection is closed`));
   };
 
-  async #create(): Promise<void> {
+  async #create(timeoutMs: number): Promise<void> {
     const { bucket, filter, from = 0, heartbeatMs } = this.#source;
     const stream = streamName(bucket);
     const subject = keySubject(bucket, filter);
@@ -128,11 +133,17 @@ export class PushReader {
       `${apiPrefix}.CONSUMER.CREATE.${stream}.${this.#consumer}.${subject}`,
       { stream_name: stream, config, action: "create" },
       what,
-    );
+      timeoutMs,
+    ).catch((error) => {
+      // A message proves that the consumer exists, and a second consumer would repeat what this one has delivered.
+      if (isFleetError(error, "E_BUS_TIMEOUT") && this.#sawMessage) return null;
+      throw error;
+    });
     this.#created = true;
     if (this.#done) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: the connection was lost`);
     // An empty bucket delivers nothing that would trigger the check.
-    if (answer.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.idle();
+    if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.idle();
+    this.#sawMessage = true;
     this.#heartbeatTimer = setInterval(() => this.#checkSilence(), heartbeatMs);
   }
 

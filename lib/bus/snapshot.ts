@@ -50,16 +50,17 @@ export async function readSnapshot(
     }
   };
 
+  let reader: PushReader | undefined;
   let receivedBefore = 0;
-  const stall = setInterval(() => {
+  let stall: ReturnType<typeof setInterval> | undefined;
+  const checkProgress = () => {
     if (received === receivedBefore) {
       const message = `Cannot ${what}: no progress within ${snapshotStallMs} ms after ${received} entries`;
       done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", message));
     }
     receivedBefore = received;
-  }, snapshotStallMs);
+  };
 
-  let reader: PushReader | undefined;
   try {
     reader = await PushReader.open(core, {
       bucket,
@@ -74,6 +75,8 @@ export async function readSnapshot(
       onFlowControl: (answer) => answer(),
       onLoss: (error) => done.reject(busError("E_BUS_SNAPSHOT_INCOMPLETE", `Cannot ${what}: ${error.message}`, error)),
     });
+    // Only now: opening has its own time limit, and may have to wait for an election.
+    stall = setInterval(checkProgress, snapshotStallMs);
     await done.promise;
     return { entries, lastRevision };
   } catch (error) {

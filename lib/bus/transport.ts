@@ -21,6 +21,8 @@ import { isLoopback } from "./clear_login.ts";
 /** The package passes these extra options through to {@link BusTransport}. */
 export interface BusConnectionOptions extends ConnectionOptions {
   readonly dialContext: DialContext;
+  /** The configured server that was dialed first. */
+  readonly configuredHost: string;
   readonly onDialFailure: (error: unknown) => void;
   /** Called when the peer closes the connection. */
   readonly onHangUp: () => void;
@@ -47,11 +49,13 @@ export class BusTransport implements Transport {
   readonly #closed = Promise.withResolvers<void | Error>();
 
   async connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const { dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
+    const { configuredHost, dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
     this.#onHangUp = onHangUp;
     const signal = AbortSignal.any([this.#dialing.signal, dialContext.signal]);
     try {
-      const { address, conn, greeting, encrypted } = await dial(server, { ...dialContext, signal });
+      const context = { ...dialContext, signal };
+      const dialing = server.gossiped ? dialAnnounced(server, configuredHost, context) : dial(server, context);
+      const { address, conn, greeting, encrypted } = await dialing;
       if (this.#done || signal.aborted) {
         conn.close();
         throw signal.reason;
@@ -231,6 +235,21 @@ export async function dial(target: DialTarget, context: DialContext): Promise<Di
   } catch (error) {
     closeQuietly(conn);
     throw error;
+  }
+}
+
+/**
+ * Servers announce IP addresses by default, which few certificates name. So an announced server may instead show a
+ * certificate for the configured host, which the login is entrusted to anyway.
+ */
+async function dialAnnounced(target: DialTarget, configuredHost: string, context: DialContext): Promise<Dialed> {
+  const { hostname, port } = target;
+  const [first, second] = isIP(hostname) === 0 ? [hostname, configuredHost] : [configuredHost, hostname];
+  try {
+    return await dial({ hostname, port, tlsName: first }, context);
+  } catch (error) {
+    if (first === second || !(error instanceof BusConnectError) || error.step !== "tls") throw error;
+    return await dial({ hostname, port, tlsName: second }, context);
   }
 }
 

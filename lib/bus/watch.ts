@@ -5,7 +5,7 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { WATCH_HEARTBEATS_MISSED_MAX } from "../../contracts/limits.ts";
+import { CLUSTER_WATCH_HEARTBEAT_MS, WATCH_HEARTBEATS_MISSED_MAX } from "../../contracts/limits.ts";
 import { Backoff, onAbort } from "../async.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
@@ -63,7 +63,7 @@ async function openWithRetry(
       return await PushReader.open(core, {
         bucket,
         filter,
-        heartbeatMs: core.options.bounds.watchHeartbeatMs,
+        heartbeatMs: heartbeatMs(core),
         silentIntervalsMax: WATCH_HEARTBEATS_MISSED_MAX,
       }, {
         onEntry: (entry) => queue.push({ kind: "entry", entry }),
@@ -81,6 +81,12 @@ async function openWithRetry(
   return null;
 }
 
+function heartbeatMs({ clustered, options: { bounds, deviceId } }: BusCore): number {
+  // Devices keep the long interval: their traffic is multiplied by the size of the fleet.
+  if (!clustered || deviceId !== undefined) return bounds.watchHeartbeatMs;
+  return Math.min(bounds.watchHeartbeatMs, CLUSTER_WATCH_HEARTBEAT_MS);
+}
+
 async function untilConnected(core: BusCore, ended: AbortSignal): Promise<void> {
   if (core.connected) return;
   const waiting = Promise.withResolvers<void>();
@@ -92,10 +98,11 @@ async function untilConnected(core: BusCore, ended: AbortSignal): Promise<void> 
   unlisten();
 }
 
-/** An unbounded queue with a single consumer. */
+/** An unbounded queue with a single consumer. It keeps no item that has been taken. */
 export class AbortableQueue<T> {
-  #items: T[] = [];
-  #next = 0;
+  #incoming: T[] = [];
+  /** Older than all incoming items, and reversed: `pop()` takes constant time, unlike `shift()`. */
+  #outgoing: T[] = [];
   #wake: (() => void) | undefined;
   readonly #ended: AbortSignal;
 
@@ -104,24 +111,21 @@ export class AbortableQueue<T> {
   }
 
   push(item: T): void {
-    this.#items.push(item);
+    this.#incoming.push(item);
     this.#wake?.();
   }
 
   clear(): void {
-    this.#items = [];
-    this.#next = 0;
+    this.#incoming = [];
+    this.#outgoing = [];
   }
 
   /** Waits for the next item. Returns null once the signal has aborted, even if items remain. */
   async take(): Promise<T | null> {
     while (!this.#ended.aborted) {
-      const item = this.#items[this.#next];
-      if (item !== undefined) {
-        this.#next++;
-        if (this.#next === this.#items.length) this.clear();
-        return item;
-      }
+      if (this.#outgoing.length === 0) [this.#outgoing, this.#incoming] = [this.#incoming.reverse(), this.#outgoing];
+      const item = this.#outgoing.pop();
+      if (item !== undefined) return item;
       await this.#untilPushed();
     }
     return null;

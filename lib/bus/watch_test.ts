@@ -21,3 +21,19 @@ Deno.test("AbortableQueue ends with its signal, with items and a taker waiting",
   queue.push(1);
   assertEquals(await queue.take(), null);
 });
+
+Deno.test("AbortableQueue releases a taken item while others are still waiting", async () => {
+  // In a process of its own, which can force a garbage collection.
+  const script = `
+    import { AbortableQueue } from ${JSON.stringify(import.meta.resolve("./watch.ts"))};
+    const queue = new AbortableQueue(new AbortController().signal);
+    [1, 2].forEach((id) => queue.push({ id }));
+    const taken = await queue.take().then((item) => new WeakRef(item));
+    await new Promise((resolve) => setTimeout(resolve));
+    gc();
+    queue.push({ id: 3 });
+    console.log(JSON.stringify([taken.deref(), await queue.take(), await queue.take()]));`;
+  const args = ["eval", "--v8-flags=--expose-gc", script];
+  const { stdout } = await new Deno.Command(Deno.execPath(), { args, stderr: "inherit" }).output();
+  assertEquals(JSON.parse(new TextDecoder().decode(stdout)), [null, { id: 2 }, { id: 3 }]);
+});
