@@ -17,6 +17,7 @@ import type { AgentConfig } from "./config.ts";
 import { exposedBinds } from "./podman/exposed_binds.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { Blockers } from "./reporting/blockers.ts";
+import { ClockSkew } from "./reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "./reporting/device_info.ts";
 import { HeartbeatLoop } from "./reporting/heartbeat.ts";
 import { OutageReporter } from "./reporting/outage_reporter.ts";
@@ -89,6 +90,7 @@ export class Session {
   readonly #options: SessionOptions;
   readonly #blockers = new Blockers(() => this.heartbeats.wake());
   readonly #deviceInfo: DeviceInfoPublisher;
+  readonly #clockSkew: ClockSkew;
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
   #binarySha256: string | undefined;
@@ -106,6 +108,7 @@ export class Session {
     });
     const runsContainers = ports.engine !== null;
     this.#deviceInfo = new DeviceInfoPublisher({ ...common, facts, runsContainers, bucket: buckets.deviceInfo });
+    this.#clockSkew = new ClockSkew(common);
     this.heartbeats = this.#heartbeatLoop();
 
     this.desired = new DesiredStateFollower({
@@ -171,6 +174,7 @@ export class Session {
     this.#outage.onStatus(status);
     if (status.kind === "closed") this.#closed.reject(givenUp());
     if (status.kind !== "connected") return;
+    this.#clockSkew.invalidate();
     // The broker may have lost our documents during the outage.
     this.#deviceInfo.invalidate();
     this.statuses.invalidate();
@@ -228,7 +232,7 @@ export class Session {
         return await gatherVitals({
           root,
           paths,
-          clockSkewMs: await bus.clockSkewMs(),
+          clockSkewMs: await this.#clockSkew.readMs(),
           restarts: ports.restarts,
           credentialsExpireAt: await credentialsExpireAt(config),
           loginInClear: bus.loginInClear,

@@ -53,6 +53,23 @@ export const FAILOVER_PAUSE_MS = 250;
 export const WATCH_HEARTBEATS_MISSED_MAX = 2;
 /** Time after which the server drops a consumer that nobody listens to, in ms. */
 export const CONSUMER_IDLE_MS = 5 * SECOND_MS;
+/**
+ * The same for a device, which may not delete its consumers, in ms. A stream that allows 1,000 consumers can then serve
+ * up to 1,000 listings a second.
+ */
+export const DEVICE_CONSUMER_IDLE_MS = SECOND_MS;
+/** Longest time between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. */
+export const WATCH_REREAD_HEARTBEATS = 10;
+/** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
+export const WATCH_RECHECK_MS = 10 * SECOND_MS;
+/** Pause per read after a notice, in ms: a flood of forged notices causes at most 20 reads a second. */
+export const NOTICE_READ_GAP_MS = 50;
+/** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
+export const NOTICE_READS_MAX = 10;
+/** Announced keys that a watch tracks one by one; for more, a listing is cheaper. */
+export const NOTICE_KEYS_MAX = 16;
+/** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
+export const CLOCK_JUMP_MS = SECOND_MS;
 /** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
 export const NATS_INFO_MAX_BYTES = 64 * KIB;
 /** Maximum size of a CA bundle, in bytes: four times a distribution's full bundle. */

@@ -69,6 +69,18 @@ export function deliveryPrefix(deviceId: string): string {
 }
 
 /**
+ * Subject on which a bucket announces a write to the device that the key belongs to. It lies below the device's
+ * {@link deliveryPrefix}, so it needs no permission or import of its own.
+ *
+ * @param bucket The bucket
+ * @param key A key or a filter, whose first token is the device
+ */
+export function noticeSubject(bucket: BucketName, key: string): string {
+  const [device = "", ...rest] = key.split(".");
+  return [deliveryPrefix(device), bucket, ...rest].join(".");
+}
+
+/**
  * Prefix of a device's consumer names. The suffix must be random: permissions cannot match part of a name, so only an
  * unguessable name keeps other devices out.
  *
@@ -113,14 +125,15 @@ function bucketGrants(device: string): BucketGrant[] {
 
 /**
  * The permissions of one device. The agent binds buckets without asking for stream info, reads single keys by direct
- * get, and watches with push consumers that deliver to its own subjects.
+ * get, lists with push consumers that deliver to its own subjects, and learns of changes on {@link noticeSubject}.
  *
  * * A consumer is created by the one subject form that ends in its filter; the server refuses a request whose body has
  *   another filter. The forms without it, which could read every device's keys, are not in the list.
  * * There is no pull (`CONSUMER.MSG.NEXT`), no list of consumers, no deletion of one (permissions cannot bind its name;
  *   the server drops what nobody listens to), no stream API, and no publish to an inbox.
  * * A push consumer may name any delivery subject of the buckets' account. The server delivers to subscriptions of
- *   clients; it is why every inbox and every delivery subject has a random part.
+ *   clients; it is why every inbox and every delivery subject has a random part. Notice subjects have none, so a
+ *   notice is never trusted.
  *
  * @param deviceId The device; it is validated again here, because it becomes part of subjects
  * @throws {FleetError} `E_DECODE` when it is not a device id
@@ -152,7 +165,7 @@ export function devicePermissions(deviceId: string): SubjectPermissions {
 export interface DeviceAccount {
   /** Services that the buckets' account exports and the devices' account imports, under the same subject. */
   readonly services: readonly string[];
-  /** Streams shared in the same way: the deliveries of device consumers. */
+  /** Streams shared in the same way: the deliveries of device consumers, and notices. */
   readonly streams: readonly string[];
   /** Subject mappings in the buckets' account. */
   readonly mappings: Readonly<Record<string, string>>;

@@ -34,6 +34,7 @@ interface SelfTestPorts {
 /** What a check passes on to later ones. */
 interface Context {
   config?: AgentConfig;
+  window?: RetryWindow;
   bus?: Bus;
   buckets?: AgentBuckets;
 }
@@ -96,21 +97,14 @@ const CHECKS: readonly Check[] = [
       await updater(need(context.config)).status(SOCKET_STATUS_TIMEOUT_MS, signal);
     },
   },
-  {
-    name: "snapshot",
-    needs: ["buckets"],
-    async run(context) {
-      const { desiredState } = need(context.buckets);
-      await snapshotMap(desiredState, desiredStateFilter(need(context.config).deviceId));
-    },
-  },
+  { name: "snapshot", needs: ["buckets"], run: checkSnapshot },
 ];
 
 async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
   const config = need(context.config);
   const reporter = new ReadinessReporter(silentNotifier, silentLogger);
   const { natsRetryWindowMs: windowMs, startupRetryMs: pauseMs } = config.bounds;
-  const window = new RetryWindow({ windowMs, pauseMs, clock: ports.clock, reporter });
+  const window = context.window = new RetryWindow({ windowMs, pauseMs, clock: ports.clock, reporter });
   const connect = ports.connector(config);
   context.bus = await connectNats({ connect, window, reporter, clock: ports.clock }, signal);
 }
@@ -125,6 +119,21 @@ async function readKeys(context: Context): Promise<void> {
     upgradeIntent.get(deviceKey(deviceId)),
     upgradeStatus.get(deviceKey(deviceId)),
   ]);
+}
+
+/**
+ * A server that stays at its consumer limit does not fail the check. Agents of earlier releases may hold every consumer,
+ * and only replacing them frees one. READY still requires a snapshot.
+ */
+async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
+  const take = () => snapshotMap(need(context.buckets).desiredState, desiredStateFilter(need(context.config).deviceId));
+  try {
+    await need(context.window).retry("snapshot", take, signal, "E_BUS_CONSUMER_LIMIT");
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof StartupError)) throw error;
+    return { result: "skipped", reason: bounded(error.message) };
+  }
 }
 
 /** Anything but an environment failure is blamed on this version. */

@@ -6,7 +6,7 @@
  */
 import { desiredStateFilter } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
+import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS, NOTICE_READS_MAX } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
@@ -35,10 +35,20 @@ interface DesiredStateOptions {
   readonly onChange?: () => void;
 }
 
+/** Identifies a write, even across a recreated bucket. */
+function stampOf({ revision, receivedAtMs }: BusEntry): string {
+  return `${revision}@${receivedAtMs}`;
+}
+
 export class DesiredStateFollower {
   readonly #options: DesiredStateOptions;
   #held: HeldState = NOTHING_HELD;
   #dirty = false;
+  #isTaking = false;
+  /** The last snapshot: its highest revision, and the stamp of each key. */
+  #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
+  /** The highest revision from the informer that no snapshot has reached yet; 0 for none. */
+  #awaitedRevision = 0;
   readonly #wakeUp: WakeUp;
 
   constructor(options: DesiredStateOptions) {
@@ -79,30 +89,42 @@ export class DesiredStateFollower {
   async #snapshot(): Promise<BusEntry[]> {
     const { bucket, deviceId, onProgress } = this.#options;
     const entries = new Map<string, BusEntry>();
-    await bucket.snapshot(desiredStateFilter(deviceId), (entry) => {
+    const { lastRevision } = await bucket.snapshot(desiredStateFilter(deviceId), (entry) => {
       // A slow snapshot over a bad link still counts as progress.
       onProgress();
       if (entry.deleted) entries.delete(entry.key);
       else if (entries.has(entry.key) || entries.size < DESIRED_ENTRIES_MAX + 2) entries.set(entry.key, entry);
     });
+    this.#taken = { lastRevision, stamps: new Map([...entries].map(([key, entry]) => [key, stampOf(entry)])) };
     return [...entries.values()];
   }
 
   async run(signal: AbortSignal): Promise<void> {
     const { bucket, clock, deviceId, log } = this.#options;
-    const changed = () => {
+    // Each snapshot costs the server a consumer, so a listing that repeats the last one causes none.
+    const changedIf = (differs: boolean) => {
+      if (!differs && !this.#isTaking) return;
       this.#dirty = true;
       this.#wakeUp.wake();
     };
     const source = bucketSource(bucket.name, () => bucket, desiredStateFilter(deviceId));
-    const handlers = { onPut: changed, onDelete: changed, onCurrent: changed };
-    const informer = new Informer(source, handlers, { retry: NATS_RETRY, clock, log });
+    const informer = new Informer(source, {
+      cachedKeys: () => new Set(this.#taken?.stamps.keys()),
+      onPut: (entry) => {
+        const differs = this.#taken?.stamps.get(entry.key) !== stampOf(entry);
+        if (differs) this.#awaitedRevision = Math.max(this.#awaitedRevision, entry.revision);
+        changedIf(differs);
+      },
+      onDelete: (key) => changedIf(this.#taken?.stamps.has(key) === true),
+      onCurrent: () => changedIf(this.#taken === null),
+    }, { retry: NATS_RETRY, clock, log });
     await Promise.all([informer.run(signal), this.#takeOnChange(signal)]);
   }
 
   async #takeOnChange(signal: AbortSignal): Promise<void> {
     const { clock, log, onProgress } = this.#options;
     const backoff = new Backoff(clock, NATS_RETRY);
+    let staleSnapshots = 0;
     while (!signal.aborted) {
       onProgress();
       if (!this.#dirty) {
@@ -112,8 +134,17 @@ export class DesiredStateFollower {
       }
       this.#dirty = false;
       try {
-        await this.take();
-        backoff.reset();
+        this.#isTaking = true;
+        await this.take().finally(() => this.#isTaking = false);
+        if (this.#dirty) continue;
+        // A replica may lag behind the informer. The retries are bounded, because a recreated bucket looks the same.
+        if ((this.#taken?.lastRevision ?? 0) < this.#awaitedRevision && ++staleSnapshots < NOTICE_READS_MAX) {
+          this.#dirty = true;
+          await this.#wakeUp.pause(backoff.nextMs(), signal);
+        } else {
+          this.#awaitedRevision = staleSnapshots = 0;
+          backoff.reset();
+        }
       } catch (error) {
         if (!isFleetError(error)) throw error;
         this.#dirty = true;

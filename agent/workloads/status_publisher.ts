@@ -94,7 +94,9 @@ export class StatusPublisher {
         this.#dirty = true;
         // A missing bucket does not matter to a device without deployments.
         const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
-        if (bus.connected && isMissed) blockers.set("deployment-status", errorText(error));
+        // Expected while a fleet reconnects, and reporting it would add to the load.
+        const isCrowded = isFleetError(error, "E_BUS_CONSUMER_LIMIT");
+        if (bus.connected && isMissed && !isCrowded) blockers.set("deployment-status", errorText(error));
         log.state("deployment-status", "cannot publish deployment statuses", { error: errorText(error) }, "warn");
         await backoff.pause(signal);
       }

@@ -3,7 +3,13 @@
  *
  * @module
  */
-import { JetStreamApiCodes, JetStreamApiError, jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
+import {
+  JetStreamApiCodes,
+  JetStreamApiError,
+  jetstreamManager,
+  type StreamAPI,
+  type StreamConfig,
+} from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
@@ -12,6 +18,7 @@ import { connectBus } from "./connect.ts";
 import { NatsBus } from "./nats_bus.ts";
 import type { BusOptions } from "./nats_settings.ts";
 import type { BucketSpace, BusAdmin } from "./port.ts";
+import { republishSettings } from "./republish.ts";
 
 type Setting = keyof StreamConfig;
 
@@ -51,9 +58,24 @@ export class AdminBus extends NatsBus implements BusAdmin {
         throw busError("E_BUS_BUCKET_CONFLICT", message);
       }
       const what = `update bucket ${spec.name} (${changed.join(", ")})`;
-      if (changed.length > 0) changes.push({ what, send: () => streams.update(want.name, want) });
+      if (changed.length > 0) changes.push({ what, send: () => this.#update(streams, want) });
     }
     for (const { what, send } of changes) await this.#call(what, send);
+  }
+
+  /**
+   * Another client's consumer can make the server refuse the mark of a republishing stream. That must not stop the
+   * operator: without the mark, agents merely keep their consumers.
+   */
+  async #update(streams: StreamAPI, want: Partial<StreamConfig> & { name: string }): Promise<void> {
+    try {
+      await streams.update(want.name, want);
+    } catch (error) {
+      if (!(error instanceof JetStreamApiError) || !error.message.includes("violates consumers")) throw error;
+      this.core.emit({ kind: "error", message: `Cannot mark ${want.name} as republishing: ${error.message}` });
+      const { consumer_limits: _mark, ...unmarked } = want;
+      await streams.update(want.name, unmarked);
+    }
   }
 
   #call<T>(what: string, send: () => Promise<T>): Promise<T> {
@@ -97,6 +119,7 @@ export function bucketStreamConfig(
     allow_direct: true,
     allow_rollup_hdrs: false,
     deny_delete: true,
+    ...republishSettings(spec.name),
   };
 }
 

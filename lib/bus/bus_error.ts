@@ -19,6 +19,7 @@ type BusErrorCode =
   | "E_BUS_NO_LEADER"
   | "E_BUS_BUCKET_CONFLICT"
   | "E_BUS_SNAPSHOT_INCOMPLETE"
+  | "E_BUS_CONSUMER_LIMIT"
   | "E_BUS_REJECTED"
   | "E_BUS_CLOSED";
 
@@ -48,6 +49,7 @@ export const API_ERROR = {
   messageNotFound: 10_037,
   storeFailed: 10_077,
   messageTooLarge: 10_054,
+  consumerLimit: 10_026,
 } as const;
 
 /** A lost compare-and-set: the key has another revision, or a cluster is still replicating another write to it. */
@@ -66,6 +68,7 @@ export function apiError(error: ApiError, what: string): FleetError {
   if (code === API_ERROR.streamNotFound) return busError("E_BUS_NO_BUCKET", text);
   if (code === API_ERROR.messageTooLarge) return busError("E_BUS_TOO_LARGE", text);
   if (NO_LEADER_CODES.has(code)) return busError("E_BUS_NO_LEADER", text);
+  if (code === API_ERROR.consumerLimit) return busError("E_BUS_CONSUMER_LIMIT", text);
   if (FULL_CODES.has(code)) return busError("E_BUS_FULL", text);
   return busError("E_BUS_REJECTED", text);
 }

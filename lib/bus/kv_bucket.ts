@@ -10,10 +10,12 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError, CONFLICT_CODES } from "./bus_error.ts";
+import { DeviceWatch } from "./device_watch.ts";
 import { checkFilter, checkKey } from "./key.ts";
 import { headers } from "./nats_core.ts";
 import { OPERATION_HEADER, readNewest } from "./newest.ts";
 import type { BusEntry, KvBucket, WatchEvent, WriteResult } from "./port.ts";
+import { hasNotices } from "./republish.ts";
 import { readSnapshot, type SnapshotResult } from "./snapshot.ts";
 import { watchKeys } from "./watch.ts";
 
@@ -32,6 +34,7 @@ export class NatsBucket implements KvBucket {
   }
 
   async get(key: string): Promise<BusEntry | null> {
+    checkKey(key);
     const entry = await this.#newest(key);
     return entry === null || entry.deleted ? null : entry;
   }
@@ -70,12 +73,15 @@ export class NatsBucket implements KvBucket {
 
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
     checkFilter(filter);
+    if (hasNotices(this.name, filter, this.#core.options.deviceId)) {
+      const source = { bucket: this.name, filter, read: (keys: string) => this.#newest(keys) };
+      return new DeviceWatch(this.#core, source).events(signal, onLoss);
+    }
     return watchKeys(this.#core, this.name, filter, signal, onLoss);
   }
 
-  /** The newest value or deletion of a key. */
+  /** The newest value or deletion of a key. For a filter, the newest of all its keys, with the filter as its key. */
   async #newest(key: string): Promise<BusEntry | null> {
-    checkKey(key);
     const newest = await readNewest(this.#core, this.name, key);
     return newest === null ? null : { key, ...newest };
   }

@@ -65,7 +65,8 @@ export interface KvBucket {
    * @param from Reads only the changes from this revision on, deletions included. If the bucket ends before it, the
    *   snapshot is incomplete.
    * @returns the number of values delivered and the highest revision seen (0 for none)
-   * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` (transient) if it was interrupted; like `get` if it never started
+   * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` (transient) if it was interrupted; `E_BUS_CONSUMER_LIMIT`
+   *   (transient) while the bucket has as many readers as the server allows; otherwise like `get` if it never started
    */
   snapshot(
     filter: string,
@@ -74,7 +75,7 @@ export interface KvBucket {
   ): Promise<{ entries: number; lastRevision: number }>;
   /**
    * Yields the newest values, `current`, then changes, until the signal aborts. Survives reconnects and server
-   * restarts.
+   * restarts. A device's watch keeps the order of changes per key only, and also restarts when it may have missed one.
    *
    * @param onLoss Called when the connection or the bucket is gone, so what was yielded may be stale. `restarted`
    *   follows once both are back.

@@ -13,7 +13,7 @@
 import type { Msg, Subscription } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CONSUMER_IDLE_MS } from "../../contracts/limits.ts";
+import { CONSUMER_IDLE_MS, DEVICE_CONSUMER_IDLE_MS } from "../../contracts/limits.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
@@ -114,6 +114,7 @@ export class PushReader {
     this.#subscription = this.#core.connection.subscribe(this.#inbox, {
       callback: (error, message) => this.#onMessage(error, message),
     });
+    const idleMs = this.#core.options.deviceId === undefined ? CONSUMER_IDLE_MS : DEVICE_CONSUMER_IDLE_MS;
     const config = {
       name: this.#consumer,
       deliver_subject: this.#inbox,
@@ -127,7 +128,7 @@ export class PushReader {
       num_replicas: 1,
       flow_control: true,
       idle_heartbeat: heartbeatMs * NANOS_PER_MS,
-      inactive_threshold: CONSUMER_IDLE_MS * NANOS_PER_MS,
+      inactive_threshold: idleMs * NANOS_PER_MS,
     };
     const answer = await this.#core.apiCall(
       `${apiPrefix}.CONSUMER.CREATE.${stream}.${this.#consumer}.${subject}`,

@@ -31,6 +31,13 @@ export class TestBus extends AdminBus {
     await streams.delete(streamName(name));
   }
 
+  /** Gives a bucket the configuration that operators of the first release create. */
+  async stopRepublishing(name: BucketName): Promise<void> {
+    const { streams } = await this.manager();
+    const { republish: _republish, consumer_limits: _mark, ...config } = (await streams.info(streamName(name))).config;
+    await this.core.apiCall(`$JS.API.STREAM.UPDATE.${config.name}`, config, "stop republishing");
+  }
+
   async consumerNames(bucket: BucketName): Promise<string[]> {
     const { consumers } = await this.manager();
     return await Array.fromAsync(consumers.list(streamName(bucket)), ({ name }) => name);

@@ -4,6 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import type { BusBounds } from "../../lib/bus/nats_settings.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type NatsServer, startNatsServer } from "./nats_server.ts";
 import { fleetAccountsConfig } from "./server_config.ts";
@@ -29,8 +30,13 @@ export function testFleetConfig(): string {
 }
 
 /** Connects one of its users. */
-export function openFleetBus(server: NatsServer, user: "operator" | "a" | "b"): Promise<TestBus> {
+export function openFleetBus(
+  server: NatsServer,
+  user: "operator" | "a" | "b",
+  bounds: Partial<BusBounds> = {},
+): Promise<TestBus> {
   return openTestBus(server, {
+    bounds,
     auth: { kind: "password", user, password: { value: `${user}-password` } },
     ...(user === "operator" ? {} : { deviceId: user }),
   });

@@ -8,7 +8,7 @@ import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
 import { usersConfig } from "../../nats/server_config.ts";
 import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { allEntries, openTestFleet, type TestFleet } from "../../nats/test_fleet.ts";
+import { allEntries, openFleetBus, openTestFleet, type TestFleet } from "../../nats/test_fleet.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 
 const API = "$JS.fleet.API";
@@ -139,6 +139,7 @@ const FORBIDDEN_REQUESTS = [
   "_INBOX_a.x",
   "_INBOX_fleet.x",
   "fleet.deliver.a.x",
+  "fleet.deliver.a.agent-upgrade-intent",
   "$SYS.REQ.SERVER.PING",
   "$SYS.REQ.ACCOUNT.PING.JSZ",
   "anything",
@@ -161,6 +162,8 @@ fleetTest("a device cannot listen to another's inbox, deliveries or keys", async
       "_INBOX_a.*.*",
       "_INBOX_fleet.>",
       "fleet.deliver.a.>",
+      "fleet.deliver.a.agent-upgrade-intent",
+      "fleet.deliver.*.agent-upgrade-intent",
       "fleet.deliver.*.>",
       "fleet.deliver.>",
       "$KV.>",
@@ -226,7 +229,9 @@ fleetTest("no header of a write erases more than the device's own key", async ({
   assertEquals((await allEntries(operator)).filter((line) => !line.includes("/b@")), before);
 });
 
-fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ operator, a, b }) => {
+fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ server, operator, b }) => {
+  const a = await openFleetBus(server, "a", { watchHeartbeatMs: 60_000 });
+  await operator.stopRepublishing(BUCKETS.desiredState);
   const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
   assertEquals((await watch.take(3)).at(-1), "current");
   const consumers = await operator.consumerNames(BUCKETS.desiredState);
@@ -244,6 +249,7 @@ fleetTest("a consumer that a device knows the name of cannot be taken over", asy
   await (await operator.bucket(BUCKETS.desiredState)).put("a.y", bytes("still"));
   assertEquals(await watch.next(), "a.y=still@5");
   await watch.end();
+  await a.close();
 });
 
 /** Where a device would like the server to send its answers: keys of others, and requests that destroy. */

@@ -1,0 +1,133 @@
+/**
+ * A device's watch of its own keys, which at rest costs the server one plain subscription. It starts as an ordinary
+ * watch. If the bucket republishes, it drops the consumer after the listing and follows the bucket's notices instead.
+ *
+ * @module
+ */
+import type { Msg } from "@nats-io/nats-core";
+import type { BucketName } from "../../contracts/buckets.ts";
+import { WATCH_REREAD_HEARTBEATS } from "../../contracts/limits.ts";
+import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
+import { Backoff, onAbort, pause } from "../async.ts";
+import { backoffMs, systemClock } from "../deadline.ts";
+import type { BusCore } from "./bus_core.ts";
+import { checkKey, matchesFilter } from "./key.ts";
+import { NoticeFollower } from "./notice_follower.ts";
+import type { BusEntry, WatchEvent } from "./port.ts";
+import { republishes } from "./republish.ts";
+import { watchKeys } from "./watch.ts";
+
+interface DeviceWatchSource {
+  readonly bucket: BucketName;
+  readonly filter: string;
+  /** Reads the newest value or deletion under a key or the filter. */
+  readonly read: (keys: string) => Promise<BusEntry | null>;
+}
+
+/** Implements `KvBucket.watch` for a filter that `hasNotices` accepts. */
+export class DeviceWatch {
+  readonly #core: BusCore;
+  readonly #source: DeviceWatchSource;
+  readonly #follower: NoticeFollower;
+  /** Aborted to list again. */
+  #round = new AbortController();
+  #isDenied = false;
+
+  constructor(core: BusCore, source: DeviceWatchSource) {
+    this.#core = core;
+    this.#source = source;
+    this.#follower = new NoticeFollower({ ...source, rereadMs: () => this.#rereadMs(), clock: systemClock });
+  }
+
+  async *events(signal: AbortSignal, onLoss?: () => void): AsyncGenerator<WatchEvent, void, undefined> {
+    const core = this.#core;
+    const ended = AbortSignal.any([signal, core.closing]);
+    if (ended.aborted || core.connection.isClosed()) return;
+    // Before the listing, so that no write falls between the two. The client resubscribes after a reconnect.
+    const subscription = core.connection.subscribe(noticeSubject(this.#source.bucket, this.#source.filter), {
+      callback: (error, message) => error === null ? this.#onNotice(message) : this.#onDenied(),
+    });
+    const unlisten = core.onStatus(({ kind }) => {
+      if (kind === "disconnected") this.#round.abort();
+    });
+    using _ = onAbort(ended, () => this.#round.abort());
+    try {
+      let hasYielded = false;
+      while (!ended.aborted) {
+        this.#round = new AbortController();
+        let isRestart = hasYielded;
+        for await (const event of this.#listAndFollow(this.#round)) {
+          if (isRestart) yield { kind: "restarted" };
+          if (ended.aborted) return;
+          isRestart = false;
+          hasYielded = true;
+          yield event;
+        }
+        if (ended.aborted) return;
+        onLoss?.();
+        // Replicas that disagree must not cause listings in a tight loop.
+        await pause(systemClock, backoffMs(0, core.options.backoff), ended);
+      }
+    } finally {
+      unlisten();
+      subscription.unsubscribe();
+    }
+  }
+
+  async *#listAndFollow(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
+    const { bucket, filter } = this.#source;
+    const consuming = new AbortController();
+    using _ = onAbort(round.signal, () => consuming.abort());
+    const events = watchKeys(this.#core, bucket, filter, consuming.signal, () => round.abort());
+    // Frees the consumer even if the caller is not waiting for an event.
+    using _release = onAbort(consuming.signal, () => void events.return());
+    this.#follower.beginListing();
+    try {
+      for await (const event of events) {
+        if (event.kind === "entry") this.#follower.listed(event.entry);
+        if (event.kind === "current" && !this.#isDenied) void this.#abortOnceRepublished(consuming);
+        yield event;
+      }
+    } finally {
+      consuming.abort();
+    }
+    for await (const entry of this.#follower.changes(round.signal)) yield { kind: "entry", entry };
+  }
+
+  /** Keeps asking, because an operator may update the bucket at any time. */
+  async #abortOnceRepublished(consuming: AbortController): Promise<void> {
+    const backoff = new Backoff(systemClock, this.#core.options.backoff);
+    while (!consuming.signal.aborted) {
+      try {
+        if (await republishes(this.#core, this.#source.bucket, this.#source.filter)) return consuming.abort();
+        await pause(systemClock, this.#rereadMs(), consuming.signal);
+      } catch {
+        // The consumer delivers meanwhile, and reports its own failures.
+        await backoff.pause(consuming.signal);
+      }
+    }
+  }
+
+  /** Jittered, so that devices that connected together do not read together. */
+  #rereadMs(): number {
+    const { backoff, bounds } = this.#core.options;
+    return bounds.watchHeartbeatMs * WATCH_REREAD_HEARTBEATS * (1 - backoff.random() / 2);
+  }
+
+  #onNotice(message: Msg): void {
+    const { bucket, filter } = this.#source;
+    try {
+      const key = message.headers?.last("Nats-Subject").slice(keySubject(bucket, "").length) ?? "";
+      const revision = Number(message.headers?.last("Nats-Sequence"));
+      checkKey(key);
+      if (matchesFilter(filter, key) && Number.isSafeInteger(revision)) this.#follower.notice(key, revision);
+    } catch {
+      // The bucket sends neither malformed headers nor invalid keys.
+    }
+  }
+
+  #onDenied(): void {
+    this.#isDenied = true;
+    this.#round.abort();
+  }
+}

@@ -1,0 +1,127 @@
+/**
+ * Follows a device's keys between two listings, without a consumer.
+ *
+ * A notice names a key and a revision. Another device could have sent it, so it only decides what to read and when:
+ * every entry comes from a direct get. Notices can also be lost, which a periodic reread makes up for.
+ *
+ * @module
+ */
+import { isFleetError } from "../../contracts/errors.ts";
+import { NOTICE_KEYS_MAX, NOTICE_READ_GAP_MS, NOTICE_READS_MAX, WATCH_RECHECK_MS } from "../../contracts/limits.ts";
+import { pause, WakeUp } from "../async.ts";
+import type { Clock } from "../deadline.ts";
+import type { BusEntry } from "./port.ts";
+
+/** Identifies a write. The revision alone does not, because a recreated bucket counts from 1 again. */
+type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
+
+const START: Position = { revision: 0, receivedAtMs: 0 };
+
+interface NoticeFollowerOptions {
+  readonly filter: string;
+  /** Reads the newest value or deletion under a key or the filter, possibly from a replica that lags. */
+  readonly read: (keys: string) => Promise<BusEntry | null>;
+  /** Returns the time until the next reread. */
+  readonly rereadMs: () => number;
+  readonly clock: Clock;
+}
+
+/** An announced revision that no read has shown yet. */
+interface Awaited {
+  readonly revision: number;
+  reads: number;
+  dueMs: number;
+}
+
+export class NoticeFollower {
+  readonly #options: NoticeFollowerOptions;
+  readonly #wakeUp: WakeUp;
+  /** By key, or under the filter once there are too many keys. */
+  readonly #awaited = new Map<string, Awaited>();
+  /** By key: what has been yielded since the listing. */
+  readonly #yielded = new Map<string, Position>();
+  #listed = START;
+
+  constructor(options: NoticeFollowerOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+  }
+
+  /** A listing begins. Notices are kept, since it may come from a replica that lags. */
+  beginListing(): void {
+    this.#listed = START;
+    this.#yielded.clear();
+  }
+
+  listed({ revision, receivedAtMs }: Position): void {
+    // The clocks of a cluster's servers differ, so the last write need not have the latest time.
+    this.#listed = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listed.receivedAtMs) };
+  }
+
+  notice(key: string, revision: number): void {
+    const keys = this.#awaited.has(key) || this.#awaited.size < NOTICE_KEYS_MAX ? key : this.#options.filter;
+    // A forged low revision must not end the wait for a real one.
+    const highest = Math.max(revision, this.#awaited.get(keys)?.revision ?? 0);
+    this.#awaited.set(keys, { revision: highest, reads: 0, dueMs: -Infinity });
+    this.#wakeUp.wake();
+  }
+
+  /** Yields the changes since the listing. Returns when a new listing is needed, or the signal aborts. */
+  async *changes(signal: AbortSignal): AsyncGenerator<BusEntry, void, undefined> {
+    const { clock, filter, read, rereadMs } = this.#options;
+    const soonMs = () => clock.monotonicMs() + Math.min(WATCH_RECHECK_MS, rereadMs());
+    let rereadAtMs = soonMs();
+    while (!signal.aborted) {
+      const nowMs = clock.monotonicMs();
+      const due = new Set([...this.#awaited].filter(([, { dueMs }]) => dueMs <= nowMs).map(([keys]) => keys));
+      const isReread = rereadAtMs <= nowMs;
+      if (isReread) {
+        due.add(filter);
+        rereadAtMs = nowMs + rereadMs();
+      }
+      for (const keys of due) {
+        const awaited = this.#awaited.get(keys);
+        let entry: BusEntry | null = null;
+        try {
+          entry = await read(keys);
+        } catch (error) {
+          if (!isFleetError(error)) throw error;
+          if (signal.aborted || error.code === "E_BUS_NO_BUCKET") return;
+          // A listing would only add to the load of a server that is too busy to answer.
+          rereadAtMs = Math.min(rereadAtMs, soonMs());
+          continue;
+        } finally {
+          if (awaited !== undefined) this.#countRead(keys, awaited, entry?.revision ?? 0);
+        }
+        if (signal.aborted || this.#needsListing(keys, entry, isReread && keys === filter)) return;
+        if (entry === null || entry.revision <= this.#known(keys).revision) continue;
+        this.#yielded.set(keys, { revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+        yield entry;
+      }
+      if (due.size > 0) await pause(clock, due.size * NOTICE_READ_GAP_MS, signal);
+      const nextMs = Math.min(rereadAtMs, ...[...this.#awaited.values()].map(({ dueMs }) => dueMs));
+      await this.#wakeUp.pause(Math.max(0, nextMs - clock.monotonicMs()), signal);
+    }
+  }
+
+  #known(keys: string): Position {
+    return this.#yielded.get(keys) ?? this.#listed;
+  }
+
+  #countRead(keys: string, awaited: Awaited, revision: number): void {
+    // A notice that arrived during the read needs a read of its own.
+    if (this.#awaited.get(keys) !== awaited) return;
+    if (revision >= awaited.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
+    else awaited.dueMs = this.#options.clock.monotonicMs() + NOTICE_READ_GAP_MS * 2 ** awaited.reads;
+  }
+
+  #needsListing(keys: string, entry: BusEntry | null, isReread: boolean): boolean {
+    const known = this.#known(keys);
+    const { revision, receivedAtMs } = entry ?? START;
+    // The newest write under a wildcard says nothing about the writes before it, whose notices may have been lost.
+    if (revision > known.revision) return /[*>]/.test(keys);
+    const isRecreated = receivedAtMs > known.receivedAtMs;
+    // After a notice, an old answer means lag. Otherwise the value has expired, or the bucket was emptied or restored.
+    return isRecreated || (isReread && revision < known.revision);
+  }
+}
