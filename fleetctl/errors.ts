@@ -69,7 +69,15 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
     "fleet-operator creates the buckets; start it against this server",
     "if it is already running, your login may lack read permission; use a fleet administrator's login",
   ],
-  E_BUS_FULL: [EXIT.error, "the bucket is full; raise fleetSize in fleet-operator's configuration and restart it"],
+  E_BUS_NO_LEADER: [
+    EXIT.unreachable,
+    "the NATS cluster has no leader; try again, and check that a majority of its servers is running",
+  ],
+  E_BUS_FULL: [
+    EXIT.error,
+    "the bucket is full; raise fleetSize in fleet-operator's configuration and restart it",
+    "until then, a cluster may refuse even changes and deletions",
+  ],
 
   E_TAG_TAKEN: [EXIT.conflict, "use another tag; --force moves this one, but breaks every release that refers to it"],
   E_FETCH_URL: [EXIT.usage],

@@ -16,6 +16,7 @@ const explain = (code: string, settings?: ConnectionSettings) =>
 Deno.test("explainError() keeps the message and gives each class its exit code", () => {
   const codes = { E_USAGE: 2, E_CONFIG: 2, E_NOT_FOUND: 3, E_CONFLICT: 4, E_BUS_UNREACHABLE: 5, E_BUS_NO_BUCKET: 5 };
   for (const [code, exitCode] of Object.entries(codes)) assertEquals(explain(code, SETTINGS).exitCode, exitCode, code);
+  assertEquals(explain("E_BUS_NO_LEADER", SETTINGS).exitCode, 5);
   assertEquals(explain("E_BUS_AUTH", SETTINGS).exitCode, 6);
   assertEquals(explain("E_MANIFEST", SETTINGS).exitCode, 7);
   assertEquals(explain("E_ANYTHING_ELSE", SETTINGS).exitCode, 1);

@@ -134,6 +134,10 @@ export class Operator {
     const { clock, log } = this.#context;
     const onError = (key: string, error: unknown) => {
       const { code, retry } = isFleetError(error) ? error : {};
+      // Unlike an outage, a full bucket needs a person. Its message names the bucket but no key, so it is logged once.
+      if (code === "E_BUS_FULL") {
+        return log.state(`full ${what}`, "cannot reconcile", { what, code, error: errorText(error) }, "error");
+      }
       // An outage is logged once for all keys; any other error is logged for its key.
       if (retry === "transient") return log.state(`reconcile ${what}`, "cannot reconcile now", { what, code }, "warn");
       const fields = { [what]: key, code, error: errorText(error) };

@@ -12,6 +12,7 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import {
   ATTEMPT_MAX_BYTES,
   DEVICE_DOCUMENT_MAX_BYTES,
+  LEADER_WAIT_MS,
   NATS_REQUEST_TIMEOUT_MS,
   STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
@@ -41,6 +42,7 @@ export async function openFleet(settings: ConnectionSettings, onMalformed: OnMal
     // --timeout covers all servers together.
     connectTimeoutMs: Math.ceil(timeoutMs / servers.length),
     requestTimeoutMs: Math.min(timeoutMs, NATS_REQUEST_TIMEOUT_MS),
+    leaderWaitMs: Math.min(timeoutMs, LEADER_WAIT_MS),
   };
   const tls = caFile === undefined ? undefined : { caFile };
   const bus = await connectBus(defined({ servers, name: "fleetctl", auth, tls, bounds }));

@@ -73,6 +73,17 @@ export function apiError(error: ApiError, what: string): FleetError {
   return busError("E_BUS_REJECTED", text);
 }
 
+/**
+ * A bucket could not store a write. The message omits the key, so that it is logged once. It does not suggest deleting,
+ * which a full replicated bucket may refuse too.
+ */
+export function storeError(bucket: string, description = "the server cannot store it"): FleetError {
+  const why = description.includes("maximum bytes")
+    ? "the bucket is full; raise the operator's fleetSize"
+    : description;
+  return busError("E_BUS_FULL", `Cannot write ${bucket}: ${why}`);
+}
+
 /** The steps of connecting: `dns`, `network`, `tls`, then `nats`. */
 export type ConnectStep = Extract<ReadinessStep, "dns" | "network" | "tls" | "nats">;
 

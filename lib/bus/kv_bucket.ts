@@ -9,7 +9,7 @@ import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
-import { API_ERROR, apiError, busError, CONFLICT_CODES } from "./bus_error.ts";
+import { API_ERROR, apiError, busError, CONFLICT_CODES, storeError } from "./bus_error.ts";
 import { DeviceWatch } from "./device_watch.ts";
 import { checkFilter, checkKey } from "./key.ts";
 import { headers } from "./nats_core.ts";
@@ -105,10 +105,7 @@ export class NatsBucket implements KvBucket {
     });
     const { error, seq } = jsonAnswer(message, what);
     if (CONFLICT_CODES.has(error?.err_code)) return { ok: false };
-    if (error?.err_code === API_ERROR.storeFailed && error.description?.includes("maximum bytes")) {
-      // Without the key, so that it is logged once. Deleting is no remedy: a full replicated bucket may refuse that too.
-      throw busError("E_BUS_FULL", `Cannot write ${this.name}: the bucket is full; raise the operator's fleetSize`);
-    }
+    if (error?.err_code === API_ERROR.storeFailed) throw storeError(this.name, error.description);
     if (error) throw apiError(error, what);
     if (typeof seq !== "number") throw busError("E_BUS_REJECTED", `Cannot ${what}: the answer has no revision`);
     return { ok: true, revision: seq };

@@ -78,7 +78,7 @@ export class ConnectionKeeper {
   }
 
   async #keep(): Promise<boolean> {
-    const { bus, ensureBuckets, log, onReady, time } = this.#options;
+    const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {
       await ensureBuckets();
@@ -88,6 +88,11 @@ export class ConnectionKeeper {
     } catch (error) {
       const code = isFleetError(error) ? error.code : undefined;
       log.state("buckets", "cannot create or update the buckets", { code, error: errorText(error) }, "warn");
+      // A cluster without a quorum keeps its connections, but devices cannot report: their silence must not count.
+      if (code === "E_BUS_NO_LEADER" && time.watchedSinceMs !== null) {
+        time.interrupt();
+        onAway();
+      }
       return false;
     }
     // Disconnected meanwhile: the next connect starts over.

@@ -4,7 +4,7 @@
  * @module
  */
 import type { BucketSpec } from "../../contracts/buckets.ts";
-import { busError } from "../../lib/bus/bus_error.ts";
+import { storeError } from "../../lib/bus/bus_error.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
 import type { BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
 
@@ -60,7 +60,7 @@ export class MemoryStream {
     if (expected !== null && (before?.revision ?? 0) !== expected) return { ok: false };
     const bytesAfter = this.#bytes - entryBytes(before) + entryBytes({ key, value });
     if (bytesAfter > this.maxBytes && bytesAfter > this.#bytes) {
-      throw busError("E_BUS_FULL", `Cannot write ${this.#name}/${key}: maximum bytes exceeded`);
+      throw storeError(this.#name, "maximum bytes exceeded");
     }
     const revision = ++this.#lastRevision;
     const entry: BusEntry = { key, value: value.slice(), revision, receivedAtMs: this.#nowMs(), deleted };

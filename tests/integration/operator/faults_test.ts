@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { BUCKETS } from "../../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { createLogger } from "../../../lib/log.ts";
@@ -208,4 +208,17 @@ Deno.test("groups from the bucket authorize in the place of the resource's, and 
     await world.untilDevice("d1", ({ conditions }) => conditions === undefined);
     await bucket.delete("d1");
     await world.untilRelease("stable", { targets: 1, current: 1 });
+  }));
+
+Deno.test("a full bucket is logged once, as an error with its name and the remedy", () =>
+  withMemoryWorld(async (world) => {
+    const specs = BUCKET_SPECS.filter(({ name }) => name === BUCKETS.resources)
+      .map((spec) => ({ ...spec, baseBytes: 0, bytesPerDevice: 1 }));
+    await world.operator({ buckets: { specs, fleetSize: 1, replicas: 1 } });
+    for (const id of ["d1", "d2"]) world.device(id);
+    await waitUntil("both devices to fail", () => world.operators[0]?.figures.failing === 2);
+    const logged = world.lines.filter((line) => line.includes("E_BUS_FULL")).map((line) => JSON.parse(line));
+    assertEquals(logged.map(({ level, error }) => [level, error]), [
+      ["error", "Cannot write fleet-resources: the bucket is full; raise the operator's fleetSize"],
+    ]);
   }));

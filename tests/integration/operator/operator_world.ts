@@ -32,6 +32,8 @@ import { waitUntil } from "../../nats/wait_until.ts";
 
 /** Makes connections to one broker. */
 export interface BrokerAccess {
+  /** Copies of each bucket. Default 1. */
+  readonly replicas?: number;
   connect(): Promise<Bus & BusAdmin>;
   close(): Promise<void>;
 }
@@ -60,7 +62,7 @@ export class OperatorWorld {
   /** A broker with its buckets. */
   static async open(broker: BrokerAccess): Promise<OperatorWorld> {
     const bus = await broker.connect();
-    await bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
+    await bus.ensureBuckets(BUCKET_SPECS, 1_000, broker.replicas ?? 1);
     return new OperatorWorld(broker, bus, new EmbeddedStore(await bus.bucket(BUCKETS.resources)));
   }
 
@@ -77,7 +79,7 @@ export class OperatorWorld {
     const operator = new Operator({
       bus,
       admin: bus,
-      buckets: { specs: BUCKET_SPECS, fleetSize: 1_000, replicas: 1 },
+      buckets: { specs: BUCKET_SPECS, fleetSize: 1_000, replicas: this.#broker.replicas ?? 1 },
       store,
       groups: deviceSpecGroups,
       bounds: TEST_BOUNDS,
