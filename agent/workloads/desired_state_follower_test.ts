@@ -16,15 +16,24 @@ class Fixture {
   readonly blockers = new Blockers();
   readonly ending = new AbortController();
   generation = 0;
+  snapshots = 0;
+  /** Snapshots come from a replica that has nothing yet. */
+  isLagging = false;
 
   async prepare(): Promise<void> {
     await this.bus.ensureBuckets(BUCKET_SPECS, 1, 1);
   }
 
   async follower(): Promise<DesiredStateFollower> {
+    const bucket = await this.bus.bucket(BUCKETS.desiredState);
+    const snapshot = bucket.snapshot.bind(bucket);
+    bucket.snapshot = (...args) => {
+      this.snapshots++;
+      return this.isLagging ? Promise.resolve({ entries: 0, lastRevision: 0 }) : snapshot(...args);
+    };
     return new DesiredStateFollower({
       deviceId: DEVICE_ID,
-      bucket: await this.bus.bucket(BUCKETS.desiredState),
+      bucket,
       blockers: this.blockers,
       clock: this.clock,
       log: silentLogger,
@@ -146,4 +155,34 @@ Deno.test("DesiredStateFollower holds no more than a device may have, and keeps 
     await fixture.clock.advance(60_000);
     assertEquals(held(), "1");
     assertEquals(fixture.blockers.text()?.includes(`at most ${DESIRED_ENTRIES_MAX}`), true, fixture.blockers.text());
+  }));
+
+Deno.test("DesiredStateFollower takes no snapshot when a listing repeats the last one", async () => {
+  const fixture = new Fixture();
+  await fixture.prepare();
+  await fixture.desire(1, 2);
+  await fixture.remove(3);
+  const follower = await fixture.follower();
+  await follower.take();
+  const running = follower.run(fixture.ending.signal);
+  await fixture.clock.advance(60_000);
+  assertEquals(fixture.snapshots, 1);
+  fixture.ending.abort();
+  await running;
+});
+
+Deno.test("DesiredStateFollower repeats a snapshot from a lagging replica, but not forever", () =>
+  following(async (fixture, held) => {
+    fixture.isLagging = true;
+    await fixture.desire(1);
+    await fixture.clock.advance(100);
+    fixture.isLagging = false;
+    await fixture.clock.advance(60_000);
+    assertEquals(held(), "1");
+    fixture.isLagging = true;
+    await fixture.desire(1, 2);
+    await fixture.clock.advance(600_000);
+    const { snapshots } = fixture;
+    await fixture.clock.advance(600_000);
+    assertEquals([fixture.snapshots, held()], [snapshots, "1"]);
   }));

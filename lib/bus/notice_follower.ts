@@ -118,8 +118,10 @@ export class NoticeFollower {
   #needsListing(keys: string, entry: BusEntry | null, isReread: boolean): boolean {
     const known = this.#known(keys);
     const { revision, receivedAtMs } = entry ?? START;
+    const isWildcard = /[*>]/.test(keys);
     // The newest write under a wildcard says nothing about the writes before it, whose notices may have been lost.
-    if (revision > known.revision) return /[*>]/.test(keys);
+    if (isWildcard && this.#yielded.size > 0) return true;
+    if (revision > known.revision) return isWildcard;
     const isRecreated = receivedAtMs > known.receivedAtMs;
     // After a notice, an old answer means lag. Otherwise the value has expired, or the bucket was emptied or restored.
     return isRecreated || (isReread && revision < known.revision);

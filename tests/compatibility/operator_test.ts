@@ -1,9 +1,10 @@
 /** The operator of the earlier release beside today's agents and `fleetctl`, and the two operators after one another. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { pathToFileURL } from "node:url";
-import { BUCKETS } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { republishes } from "../../lib/bus/republish.ts";
 import { ScriptedDevice } from "../fakes/scripted_device.ts";
 import { ScriptedSystem } from "../fakes/scripted_system.ts";
 import { FleetOperator } from "../fleet/fleet_operator.ts";
@@ -55,8 +56,17 @@ testWithRelease("today's devices work with the earlier operator, and operators f
   await mixed.release({ version: "2.0.0" });
   assertEquals(await mixed.ends("2.0.0"), ["complete"]);
 
-  await exchange(today, earlier);
+  // Another size makes the earlier operator update every stream.
+  await today.stop();
+  const { bus } = mixed.fleet;
+  await bus.ensureBuckets(BUCKET_SPECS, 7, 1);
+  earlier.start();
   await mixed.place(3);
+  assertEquals(await republishes(bus.core, BUCKETS.desiredState, ">"), true);
+  await until("the agent to hold no consumer, despite its earlier permissions", async () => {
+    const { consumers } = await bus.core.apiCall("$JS.API.CONSUMER.NAMES.KV_desired-state", null, "list consumers");
+    return !JSON.stringify(consumers).includes("device-1_");
+  });
   assertStringIncludes(await runWell(earlierFleetctl, ["describe", "device", "device-1"]), "UpToDate");
   await runWell(earlierFleetctl, ["delete", "deployment", "web"]);
   await until("its containers to go", () => mixed.engines.get("device-1")?.all.length === 0);

@@ -1,0 +1,22 @@
+import { assertEquals } from "@std/assert";
+import { CLOCK_JUMP_MS } from "../../contracts/limits.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { ClockSkew } from "./clock_skew.ts";
+
+Deno.test("ClockSkew measures again only after a failure, its interval, a step of the clock or a reconnect", async () => {
+  const clock = new FakeClock();
+  const answers = [null, 1, 2, 3, 4];
+  const bus = { clockSkewMs: () => Promise.resolve(answers.shift() ?? null) };
+  const skew = new ClockSkew({ bus, clock, rereadMs: 60_000 });
+  assertEquals([await skew.readMs(), await skew.readMs()], [null, 1]);
+  await clock.advance(59_999);
+  assertEquals(await skew.readMs(), 1);
+  await clock.advance(1);
+  assertEquals(await skew.readMs(), 2);
+  clock.setNowMs(clock.nowMs() - CLOCK_JUMP_MS + 1);
+  assertEquals(await skew.readMs(), 2);
+  clock.setNowMs(clock.nowMs() - 1);
+  assertEquals(await skew.readMs(), 3);
+  skew.invalidate();
+  assertEquals(await skew.readMs(), 4);
+});
