@@ -10,6 +10,7 @@ import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, 
 import { type Readings, renderNumber } from "./report.ts";
 import {
   areWatchesCurrent,
+  type FleetRun,
   type Operator,
   registerDevices,
   releaseToAll,
@@ -24,14 +25,6 @@ import {
 const SETTLE_S = 10;
 const HOUR_S = 3_600;
 const DAY_S = 24 * HOUR_S;
-
-export interface FleetRun {
-  readonly size: number;
-  /** How long to watch the fleet at rest, and again once it is back after the restart. */
-  readonly restS: number;
-  readonly directory: string;
-  readonly report: (progress: string) => void;
-}
 
 interface Fleet extends FleetRun {
   readonly server: NatsServer;
@@ -56,7 +49,7 @@ export async function measureAgents(run: FleetRun): Promise<Readings> {
   report(`starting agents on nats-server ${(await serverCounts(server)).version}`);
   await registerDevices(operator, size);
   const startedS = nowS();
-  const hosts = await startHosts(stack, broker, "agents", size);
+  const hosts = await startHosts(stack, broker, "agents", run);
   const fleet = { ...run, server, operator, hosts, hostPids: hosts.map(({ pid }) => pid) };
   const readings: Readings = {};
   // Reported as they come, so that a fleet too large for a later phase still yields figures.
@@ -84,11 +77,12 @@ function growth(before: ServerMemory, after: ServerMemory): ServerMemory {
 }
 
 /** What the same users cost the same server if they only connect and subscribe. */
-async function bareGrowth({ directory, size }: FleetRun): Promise<ServerMemory> {
+async function bareGrowth(run: FleetRun): Promise<ServerMemory> {
+  const { directory, size } = run;
   await using stack = new AsyncDisposableStack();
   const broker = await startBroker(stack, directory, size);
   const empty = await serverMemory(broker.server);
-  await startHosts(stack, broker, "bare", size);
+  await startHosts(stack, broker, "bare", run);
   return growth(empty, await serverMemory(broker.server));
 }
 

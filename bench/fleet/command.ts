@@ -5,20 +5,24 @@
  */
 import { parseArgs } from "node:util";
 import { errorText } from "../../contracts/errors.ts";
-import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../machine.ts";
-import { type FleetRun, measureAgents } from "./agent_fleet.ts";
+import { measureAgents } from "./agent_fleet.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { type Readings, renderSizes } from "./report.ts";
+import type { FleetRun } from "./rig.ts";
 import { measureScripted } from "./scripted_fleet.ts";
+
+const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, one release, a server restart
   --scripted N,...   fleets of devices that only report: one release
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
-  --rest SECONDS     how long to watch agents at rest, best a multiple of 30; default: 60
+  --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
+  --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
 Without sizes: --agents 1000,10000 --scripted 2000,20000. Ends with one line of JSON.
 `;
@@ -30,6 +34,7 @@ interface FleetRequest {
   readonly scripted: readonly number[];
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
+  readonly heartbeatS: number;
 }
 
 interface Output {
@@ -46,7 +51,7 @@ function wholeNumber(option: string, text: string, max: number): number {
 export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
   try {
     const text = { type: "string" } as const;
-    const options = { agents: text, scripted: text, hawkbit: text, rest: text };
+    const options = { agents: text, scripted: text, hawkbit: text, rest: text, heartbeat: text };
     const { values } = parseArgs({ args: [...args], options });
     const lists = (values.agents ?? values.scripted) === undefined
       ? { agents: "1000,10000", scripted: "2000,20000" }
@@ -55,7 +60,8 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
     const sizes = (option: "agents" | "scripted") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
-    return { agents: sizes("agents"), scripted: sizes("scripted"), hawkbitJar: values.hawkbit, restS };
+    const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
+    return { agents: sizes("agents"), scripted: sizes("scripted"), hawkbitJar: values.hawkbit, restS, heartbeatS };
   } catch (error) {
     if (error instanceof TypeError) return error.message;
     throw error;
@@ -67,7 +73,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, hawkbitJar, restS, scripted } = request;
+  const { agents, hawkbitJar, heartbeatS, restS, scripted } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -79,7 +85,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
       const report = (progress: string) => complain(`${title} ${size}: ${progress}`);
       report("setting up");
       try {
-        bySize.set(size, await measure({ size, restS, directory, report }));
+        bySize.set(size, await measure({ size, restS, heartbeatS, directory, report }));
       } catch (error) {
         write(`failed: ${title} ${size}: ${errorText(error)}\n`);
         exitCode = 1;

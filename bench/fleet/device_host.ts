@@ -3,7 +3,7 @@
  * exits when its input ends. It answers the line `behind` with the number of watches that are not current, and `warnings`
  * with the agents' new warnings.
  *
- * usage: device_host.ts agents|bare URL ROOT FIRST COUNT
+ * usage: device_host.ts agents|bare URL ROOT FIRST COUNT HEARTBEAT_SECONDS
  *
  * @module
  */
@@ -15,7 +15,7 @@ import { deviceIds, deviceLogin, SimulatedDevice } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
 import { WatchTally } from "./watch_tally.ts";
 
-const [kind, url = "", root = "", first, count] = Deno.args;
+const [kind, url = "", root = "", first, count, heartbeatS] = Deno.args;
 const ids = deviceIds(Number(count), Number(first));
 const watches = new WatchTally();
 const warnings = new Map<string, number>();
@@ -37,8 +37,7 @@ if (kind === "bare") {
 } else {
   const inTurn = turns(IN_FLIGHT);
   const onWarning = (message: string) => void warnings.set(message, (warnings.get(message) ?? 0) + 1);
-  await Promise.all(
-    ids.map((deviceId) => new SimulatedDevice({ deviceId, url, root, inTurn, watches, onWarning }).boot()),
-  );
+  const shared = { url, root, heartbeatIntervalMs: Number(heartbeatS) * 1_000, inTurn, watches, onWarning };
+  await Promise.all(ids.map((deviceId) => new SimulatedDevice({ deviceId, ...shared }).boot()));
 }
 process.stdout.write("up\n");

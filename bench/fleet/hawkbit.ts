@@ -4,9 +4,8 @@
  *
  * @module
  */
-import type { FleetRun } from "./agent_fleet.ts";
 import type { Readings } from "./report.ts";
-import { startDisposable, until } from "./rig.ts";
+import { type FleetRun, startDisposable, until } from "./rig.ts";
 import { measureServerSide } from "./scripted_fleet.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";

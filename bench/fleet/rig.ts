@@ -33,6 +33,15 @@ export function until<T>(what: string, condition: () => Promise<T>): Promise<Exc
   return waitUntil(what, condition, PHASE_TIMEOUT_MS, POLL_MS);
 }
 
+export interface FleetRun {
+  readonly size: number;
+  /** How long to watch the fleet at rest, and again once it is back after the restart. */
+  readonly restS: number;
+  readonly heartbeatS: number;
+  readonly directory: string;
+  readonly report: (progress: string) => void;
+}
+
 export interface Broker {
   readonly server: NatsServer;
   readonly url: string;
@@ -139,7 +148,7 @@ export async function startHosts(
   stack: AsyncDisposableStack,
   { caFile, server, url }: Broker,
   kind: "agents" | "bare",
-  size: number,
+  { heartbeatS, size }: FleetRun,
 ): Promise<LineServer[]> {
   const root = `${server.directory}/root`;
   for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
@@ -151,7 +160,7 @@ export async function startHosts(
   const hosts: LineServer[] = [];
   for (let first = 0; first < size; first += DEVICES_PER_HOST) {
     const count = Math.min(DEVICES_PER_HOST, size - first);
-    hosts.push(stack.use(startLineServer("env", [...command, `${first}`, `${count}`])));
+    hosts.push(stack.use(startLineServer("env", [...command, `${first}`, `${count}`, `${heartbeatS}`])));
   }
   await Promise.all(hosts.map((host) => host.readLine()));
   return hosts;

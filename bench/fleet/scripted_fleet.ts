@@ -8,10 +8,9 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { DEVICE_SCHEMA } from "../../contracts/device.ts";
 import { bytesOf, statusOf } from "../../tests/fakes/agent_samples.ts";
-import type { FleetRun } from "./agent_fleet.ts";
 import { cpuS, memoryOf, nowS, sum } from "./meters.ts";
 import type { Readings } from "./report.ts";
-import { registerDevices, releaseToAll, startBroker, startOperator, untilOnline } from "./rig.ts";
+import { type FleetRun, registerDevices, releaseToAll, startBroker, startOperator, untilOnline } from "./rig.ts";
 import { deviceFacts, deviceIds, FIRST_VERSION } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
 

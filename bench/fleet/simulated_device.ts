@@ -45,6 +45,7 @@ interface DeviceOptions {
   readonly url: string;
   /** A real directory with the managed directories in it: heartbeats report its free space. */
   readonly root: string;
+  readonly heartbeatIntervalMs: number;
   /** Runs a start of the agent when the process has time for it. */
   readonly inTurn: (start: () => Promise<void>) => Promise<void>;
   readonly watches: WatchTally;
@@ -59,8 +60,8 @@ export class SimulatedDevice {
   #stop = () => Promise.resolve();
 
   constructor(options: DeviceOptions) {
-    const { deviceId, root, url } = options;
-    const config = agentConfig({ deviceId, nats: { servers: [url] }, root }, "");
+    const { deviceId, heartbeatIntervalMs, root, url } = options;
+    const config = agentConfig({ deviceId, nats: { servers: [url] }, root, bounds: { heartbeatIntervalMs } }, "");
     const bounds = { ...config.bounds, updaterPollActiveMs: UPDATER_POLL_MS, updaterPollIdleMs: UPDATER_POLL_MS };
     this.#options = options;
     this.#config = { ...config, bounds };
