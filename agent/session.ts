@@ -120,6 +120,7 @@ export class Session {
     this.statuses = new StatusPublisher({
       ...common,
       bind: () => bus.bucket(BUCKETS.deploymentStatus),
+      random: ports.random,
       onProgress: () => this.progress.record("deployment-status"),
     });
     this.workloads = this.#workloadLoop();

@@ -66,7 +66,7 @@ export const WATCH_RECHECK_MS = 10 * SECOND_MS;
 export const NOTICE_READ_GAP_MS = 50;
 /** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
 export const NOTICE_READS_MAX = 10;
-/** Announced keys that a watch tracks one by one; for more, a listing is cheaper. */
+/** Keys that a device's watch reads one by one; for more, a consumer needs fewer round trips. */
 export const NOTICE_KEYS_MAX = 16;
 /** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
 export const CLOCK_JUMP_MS = SECOND_MS;

@@ -25,6 +25,8 @@ interface StatusPublisherOptions {
   readonly blockers: Blockers;
   /** How often the published statuses are checked against NATS. */
   readonly rereadMs: number;
+  /** Source of randomness in [0, 1). */
+  readonly random: () => number;
   readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -38,6 +40,7 @@ export class StatusPublisher {
   #bucket: KvBucket | null = null;
   /** Deployments that have a status in NATS; null until listed. */
   #published: Set<string> | null = null;
+  #relistAtMs = Infinity;
   #dirty = false;
   readonly #wakeUp: WakeUp;
 
@@ -57,9 +60,13 @@ export class StatusPublisher {
     this.#wake();
   }
 
-  /** Drops everything cached from NATS. */
+  /**
+   * Drops everything cached from NATS. Lost statuses are restored at once. The search for leftover ones needs a consumer,
+   * so a fleet that has reconnected spreads it over the reread interval.
+   */
   invalidate(): void {
-    this.#published = null;
+    const { clock, random, rereadMs } = this.#options;
+    this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + random() * rereadMs);
     for (const document of this.#documents.values()) document.invalidate();
     this.#wake();
   }
@@ -77,6 +84,11 @@ export class StatusPublisher {
       onProgress();
       if (clock.monotonicMs() - readMs >= rereadMs) {
         readMs = clock.monotonicMs();
+        this.#dirty = true;
+      }
+      if (clock.monotonicMs() >= this.#relistAtMs) {
+        this.#relistAtMs = Infinity;
+        this.#published = null;
         this.#dirty = true;
       }
       if (!this.#dirty || this.#views === null || !bus.connected) {
@@ -108,8 +120,9 @@ export class StatusPublisher {
     const published = this.#published ??= await this.#find(bucket);
     for (const view of views) {
       this.#options.onProgress();
-      await this.#write(bucket, view);
+      // First, because a write that fails may still have been applied.
       published.add(view.deploymentId);
+      await this.#write(bucket, view);
     }
     if (!whole) return;
     const known = new Set(views.map(({ deploymentId }) => deploymentId));

@@ -29,6 +29,7 @@ class World {
   readonly device = this.broker.connect();
   readonly blockers = new Blockers();
   hasBucket = true;
+  isCrowded = false;
   readonly #ending = new AbortController();
   #running: Promise<void> = Promise.resolve();
 
@@ -49,10 +50,12 @@ class World {
       bus: this.device,
       bind: () => {
         if (!this.hasBucket) return Promise.reject(busError("E_BUS_NO_BUCKET", "Cannot bind bucket deployment-status"));
+        if (this.isCrowded) return Promise.reject(busError("E_BUS_CONSUMER_LIMIT", "Cannot read deployment-status"));
         return this.device.bucket(BUCKETS.deploymentStatus);
       },
       blockers: this.blockers,
       rereadMs: REREAD_MS,
+      random: () => 0.5,
       clock: this.clock,
       log: silentLogger,
       onProgress: () => {},
@@ -153,5 +156,27 @@ boardTest("a missing bucket is reported and awaited, and blocks nothing", async 
   world.hasBucket = true;
   await world.clock.advance(60_000);
   assertEquals(world.blockers.text(), undefined);
+  assertEquals((await world.status())?.phase, "ready");
+});
+
+boardTest("after a reconnect, restores a status at once and removes a leftover later", async (world, statuses) => {
+  statuses.show([READY], true);
+  await world.clock.advance(1_000);
+  await world.put(uuidOf(2), await world.status());
+  await world.put(A, {});
+  statuses.invalidate();
+  await world.clock.advance(REREAD_MS / 4);
+  assertEquals([(await world.status())?.phase, (await world.status(uuidOf(2)))?.phase], ["ready", "ready"]);
+  await world.clock.advance(REREAD_MS / 2);
+  assertEquals(await world.status(uuidOf(2)), null);
+});
+
+boardTest("waits out the server's consumer limit without reporting it", async (world, statuses) => {
+  world.isCrowded = true;
+  statuses.show([READY], true);
+  await world.clock.advance(60_000);
+  assertEquals(world.blockers.text(), undefined);
+  world.isCrowded = false;
+  await world.clock.advance(60_000);
   assertEquals((await world.status())?.phase, "ready");
 });

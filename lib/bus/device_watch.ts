@@ -15,7 +15,7 @@ import { checkKey, matchesFilter } from "./key.ts";
 import { NoticeFollower } from "./notice_follower.ts";
 import type { BusEntry, WatchEvent } from "./port.ts";
 import { republishes } from "./republish.ts";
-import { watchKeys } from "./watch.ts";
+import { untilConnected, watchKeys } from "./watch.ts";
 
 interface DeviceWatchSource {
   readonly bucket: BucketName;
@@ -75,6 +75,34 @@ export class DeviceWatch {
   }
 
   async *#listAndFollow(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
+    await untilConnected(this.#core, round.signal);
+    const entries = await this.#repeatListing();
+    if (round.signal.aborted) return;
+    if (entries === null) {
+      yield* this.#consume(round);
+    } else {
+      for (const entry of entries) yield { kind: "entry", entry };
+      yield { kind: "current" };
+    }
+    for await (const entry of this.#follower.changes(round.signal)) yield { kind: "entry", entry };
+  }
+
+  /** @returns null if a consumer is needed */
+  async #repeatListing(): Promise<BusEntry[] | null> {
+    if (this.#isDenied) return null;
+    try {
+      const entries = await this.#follower.repeatListing();
+      return entries !== null && await republishes(this.#core, this.#source.bucket, this.#source.filter)
+        ? entries
+        : null;
+    } catch {
+      // The consumer retries, and reports a failure that lasts.
+      return null;
+    }
+  }
+
+  /** An ordinary watch, until the round ends or notices can take over. */
+  async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
     const { bucket, filter } = this.#source;
     const consuming = new AbortController();
     using _ = onAbort(round.signal, () => consuming.abort());
@@ -91,7 +119,6 @@ export class DeviceWatch {
     } finally {
       consuming.abort();
     }
-    for await (const entry of this.#follower.changes(round.signal)) yield { kind: "entry", entry };
   }
 
   /** Keeps asking, because an operator may update the bucket at any time. */

@@ -17,6 +17,10 @@ type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
 
 const START: Position = { revision: 0, receivedAtMs: 0 };
 
+function isSameWrite(one: Position, other: Position): boolean {
+  return one.revision === other.revision && one.receivedAtMs === other.receivedAtMs;
+}
+
 interface NoticeFollowerOptions {
   readonly filter: string;
   /** Reads the newest value or deletion under a key or the filter, possibly from a replica that lags. */
@@ -40,7 +44,10 @@ export class NoticeFollower {
   readonly #awaited = new Map<string, Awaited>();
   /** By key: what has been yielded since the listing. */
   readonly #yielded = new Map<string, Position>();
+  /** The end of the listing. */
   #listed = START;
+  /** The listing in revision order, or null if it has too many keys to read one by one. */
+  #listing: Map<string, Position> | null = null;
 
   constructor(options: NoticeFollowerOptions) {
     this.#options = options;
@@ -50,12 +57,35 @@ export class NoticeFollower {
   /** A listing begins. Notices are kept, since it may come from a replica that lags. */
   beginListing(): void {
     this.#listed = START;
+    this.#listing = new Map();
     this.#yielded.clear();
   }
 
-  listed({ revision, receivedAtMs }: Position): void {
+  listed({ key, revision, receivedAtMs }: BusEntry): void {
+    this.#listing?.delete(key);
+    if (this.#listing?.size === NOTICE_KEYS_MAX) this.#listing = null;
+    this.#listing?.set(key, { revision, receivedAtMs });
     // The clocks of a cluster's servers differ, so the last write need not have the latest time.
     this.#listed = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listed.receivedAtMs) };
+  }
+
+  /**
+   * Repeats the listing by direct gets, which cost the server far less than a consumer. If the newest write under the
+   * filter is still the listing's last, no key can have been added.
+   *
+   * @returns null unless everything is provably unchanged
+   * @throws {FleetError} `E_BUS_*`
+   */
+  async repeatListing(): Promise<BusEntry[] | null> {
+    const { filter, read } = this.#options;
+    if (this.#listing === null || this.#yielded.size > 0) return null;
+    const entries: BusEntry[] = [];
+    for (const [key, position] of this.#listing) {
+      const entry = await read(key);
+      if (entry === null || !isSameWrite(entry, position)) return null;
+      entries.push(entry);
+    }
+    return isSameWrite(await read(filter) ?? START, entries.at(-1) ?? START) ? entries : null;
   }
 
   notice(key: string, revision: number): void {

@@ -122,3 +122,19 @@ followerTest("repeats a read that timed out, and relists when the bucket is gone
   await fixture.clock.advance(WATCH_RECHECK_MS);
   assertEquals(fixture.events, ["relist"]);
 });
+
+Deno.test("NoticeFollower repeats a listing only if it is short and unchanged", async () => {
+  const repeated = async (keys: number, change: (fixture: Fixture) => unknown = () => {}) => {
+    const fixture = new Fixture();
+    fixture.follower.beginListing();
+    for (let revision = 1; revision <= keys; revision++) fixture.store(`a.${revision}`, revision);
+    for (const entry of fixture.stored) fixture.follower.listed(entry);
+    change(fixture);
+    return (await fixture.follower.repeatListing())?.length;
+  };
+  for (const keys of [0, NOTICE_KEYS_MAX - 1, NOTICE_KEYS_MAX]) assertEquals(await repeated(keys), keys);
+  assertEquals(await repeated(NOTICE_KEYS_MAX + 1), undefined);
+  assertEquals(await repeated(2, (fixture) => fixture.store("a.added", 3)), undefined);
+  assertEquals(await repeated(2, (fixture) => fixture.stored.shift()), undefined, "purged");
+  assertEquals(await repeated(1, (fixture) => fixture.store("a.1", 1, 9)), undefined, "recreated");
+});

@@ -87,7 +87,7 @@ function heartbeatMs({ clustered, options: { bounds, deviceId } }: BusCore): num
   return Math.min(bounds.watchHeartbeatMs, CLUSTER_WATCH_HEARTBEAT_MS);
 }
 
-async function untilConnected(core: BusCore, ended: AbortSignal): Promise<void> {
+export async function untilConnected(core: BusCore, ended: AbortSignal): Promise<void> {
   if (core.connected) return;
   const waiting = Promise.withResolvers<void>();
   const unlisten = core.onStatus((status) => {

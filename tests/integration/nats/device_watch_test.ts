@@ -160,14 +160,15 @@ watchTest("the reread finds writes that were never announced", async ({ operator
   }));
 }, { watchHeartbeatMs: 100 });
 
-watchTest("after a server restart it lists again and follows notices", async (world) => {
+watchTest("after a server restart it lists again without a consumer, and follows notices", async (world) => {
   const { operator, put, server, untilNoConsumer, watch } = world;
   await put(INTENT, "a", "before");
   const events = await watch(INTENT, "a");
+  await untilNoConsumer(INTENT);
   await server.restart();
   assertEquals(await events.take(3), ["restarted", "a=before@1", "current"]);
   await waitUntil("the operator's reconnection", () => operator.connected);
-  await untilNoConsumer(INTENT);
+  assertEquals(await operator.consumerNames(INTENT), []);
   for (const revision of [2, 3]) {
     await put(INTENT, "a", "after");
     assertEquals(await events.next(), `a=after@${revision}`);
