@@ -94,10 +94,15 @@ export class RetryWindow {
   /**
    * Retries a step until it succeeds or the window runs out, with a last attempt at the very end.
    *
-   * @param code Retries only errors with this code, and throws others as they are
+   * @param codes Retries only errors with these codes, and throws others as they are
    * @throws {StartupError} the last failure, of class `environment`: an outage says nothing about this binary
    */
-  async retry<T>(step: ReadinessStep, work: () => Promise<T>, signal: AbortSignal, code?: string): Promise<T> {
+  async retry<T>(
+    step: ReadinessStep,
+    work: () => Promise<T>,
+    signal: AbortSignal,
+    codes?: readonly string[],
+  ): Promise<T> {
     const { clock, pauseMs, reporter } = this.#options;
     while (true) {
       signal.throwIfAborted();
@@ -105,7 +110,7 @@ export class RetryWindow {
         return await this.spend(work);
       } catch (error) {
         signal.throwIfAborted();
-        if (!isFleetError(error, code)) throw error;
+        if (!isFleetError(error) || codes?.includes(error.code) === false) throw error;
         if (this.#leftMs <= 0) throw new StartupError(step, error.message, "environment", error);
         await reporter.wait(step, error, this.#leftMs);
         await this.spend(() => clock.sleep(Math.min(Math.ceil(pauseMs * (0.5 + Math.random())), this.leftMs), signal));

@@ -121,6 +121,9 @@ async function readKeys(context: Context): Promise<void> {
   ]);
 }
 
+/** The last two come from a cluster that holds an election, or has placed the consumer on a dead server. */
+const SNAPSHOT_RETRY_CODES = ["E_BUS_CONSUMER_LIMIT", "E_BUS_NO_LEADER", "E_BUS_TIMEOUT"];
+
 /**
  * A server that stays at its consumer limit does not fail the check. Agents of earlier releases may hold every consumer,
  * and only replacing them frees one. READY still requires a snapshot.
@@ -128,10 +131,10 @@ async function readKeys(context: Context): Promise<void> {
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
   const take = () => snapshotMap(need(context.buckets).desiredState, desiredStateFilter(need(context.config).deviceId));
   try {
-    await need(context.window).retry("snapshot", take, signal, "E_BUS_CONSUMER_LIMIT");
+    await need(context.window).retry("snapshot", take, signal, SNAPSHOT_RETRY_CODES);
     return undefined;
   } catch (error) {
-    if (!(error instanceof StartupError)) throw error;
+    if (!(error instanceof StartupError) || !isFleetError(error.cause, "E_BUS_CONSUMER_LIMIT")) throw error;
     return { result: "skipped", reason: bounded(error.message) };
   }
 }

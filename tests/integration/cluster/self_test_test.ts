@@ -1,0 +1,40 @@
+import { assertEquals } from "@std/assert";
+import { selfTestRun } from "../../../agent/startup/self_test_run.ts";
+import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
+import { busError } from "../../../lib/bus/bus_error.ts";
+import { systemClock } from "../../../lib/deadline.ts";
+import { AgentFixture } from "../agent/agent_fixture.ts";
+
+/** Runs a self-test whose snapshots fail while `nextError` returns an error. */
+async function snapshotCheck(fixture: AgentFixture, natsRetryWindowMs: number, nextError: () => Error | undefined) {
+  const { broker, config, facts, updater } = fixture;
+  const bus = broker.connect();
+  const bind = bus.bucket.bind(bus);
+  bus.bucket = async (name) => {
+    const bucket = await bind(name);
+    const snapshot = bucket.snapshot.bind(bucket);
+    bucket.snapshot = (...how) => {
+      const error = nextError();
+      return error === undefined ? snapshot(...how) : Promise.reject(error);
+    };
+    return bucket;
+  };
+  const { checks } = await selfTestRun({
+    facts,
+    clock: systemClock,
+    loadConfig: () => Promise.resolve({ ...config, bounds: { ...config.bounds, natsRetryWindowMs } }),
+    connector: () => () => Promise.resolve(bus),
+    updater: () => updaterClient(async (document) => await updater.answer(document)),
+    engine: () => null,
+  }, new AbortController().signal);
+  return checks.find(({ name }) => name === "snapshot");
+}
+
+Deno.test("a self-test outlasts an election, and fails if the cluster does not recover", () =>
+  AgentFixture.use(async (fixture) => {
+    const leaderless = busError("E_BUS_NO_LEADER", "Cannot read: no leader");
+    const errors = [busError("E_BUS_TIMEOUT", "Cannot read: no answer"), leaderless];
+    assertEquals((await snapshotCheck(fixture, 60_000, () => errors.shift()))?.result, "ok");
+    const failed = await snapshotCheck(fixture, 50, () => leaderless);
+    assertEquals([failed?.result, failed?.failureClass], ["failed", "environment"]);
+  }));
