@@ -3,7 +3,12 @@
  *
  * @module
  */
-import { createTestAuthority, type IssueOptions, type ServerCertificate } from "../tls/test_authority.ts";
+import {
+  createTestAuthority,
+  type IssueOptions,
+  type ServerCertificate,
+  type TestAuthority,
+} from "../tls/test_authority.ts";
 import { type NatsServer, type NatsServerOptions, startNatsServer } from "./nats_server.ts";
 import { tlsConfig } from "./server_config.ts";
 
@@ -18,6 +23,7 @@ export interface TlsNatsServer extends AsyncDisposable {
   readonly server: NatsServer;
   /** `tls://localhost:<port>` */
   readonly url: string;
+  readonly authority: TestAuthority;
   /** The authority, in PEM. */
   readonly caFile: string;
   /** Configuration lines of its TLS, for another server with the same certificate. */
@@ -49,6 +55,7 @@ export async function startTlsNatsServer(options: TlsServerOptions = {}): Promis
   return {
     server,
     url: `tls://localhost:${server.port}`,
+    authority,
     caFile,
     config: tls,
     directory,

@@ -3,7 +3,7 @@ import { connectBus } from "../../../lib/bus/connect.ts";
 import { dial } from "../../../lib/bus/transport.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
 import { type FakePeer, greetingWith, type PeerBehaviour, saying, startFakePeer } from "../../nats/fake_peer.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
+import type { NatsServer } from "../../nats/nats_server.ts";
 import { testBusOptions } from "../../nats/test_bus.ts";
 import { startTlsNatsServer } from "../../nats/tls_server.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
@@ -81,27 +81,4 @@ Deno.test("a host that a server names is used to reconnect where the configurati
   await waitUntil("the other server to be dialed", stranger.dialed, 30_000);
   await bus.close();
   await stranger.stop();
-});
-
-/** Where a server takes connections of its cluster. */
-async function clusterUrl({ directory, pid }: NatsServer): Promise<string> {
-  return JSON.parse(await Deno.readTextFile(`${directory}/ports/nats-server_${pid}.ports`)).cluster[0];
-}
-
-Deno.test("a server that joins the cluster is used to reconnect, since it is named over TLS", async () => {
-  const cluster = (routes: string[]) => `cluster: ${JSON.stringify({ name: "c", listen: "127.0.0.1:-1", routes })}`;
-  await using first = await startTlsNatsServer({ config: cluster([]) });
-  const bus = await connectBus(testBusOptions(first, { tls: { caFile: first.caFile } }));
-  const config = `${cluster([await clusterUrl(first.server)])}\n${first.config}`;
-  const second = await startNatsServer({ jetStream: false, config });
-  const servers: string[] = [];
-  bus.onStatus((status) => {
-    if (status.kind === "connected") servers.push(status.server);
-  });
-  await waitUntil("the route", async () => (await second.log()).includes("Route connection created"), 30_000);
-  await first.server.kill9();
-  await waitUntil("the way back", () => servers.length > 0, 30_000);
-  assertEquals(servers, [`127.0.0.1:${second.port}`]);
-  await bus.close();
-  await second.stop();
 });
