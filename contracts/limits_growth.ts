@@ -24,8 +24,11 @@ export const SWEEP_DEVICES_MAX = 1_000;
 export const SWEEP_GROWTH_PERCENT = 5;
 /** Purges in flight: enough to hide the round trips, too few to delay other requests. */
 export const SWEEP_CONCURRENCY = 8;
-/** Minimum age of a delete marker that is swept, in ms: by then every watch has delivered it or has restarted. */
-export const MARKER_MIN_AGE_MS = 5 * MINUTE_MS;
+/**
+ * Minimum age of a delete marker that is swept, in ms. By then every watch has delivered it or has restarted, and a
+ * device that missed its notice has reread the bucket several times.
+ */
+export const MARKER_MIN_AGE_MS = 15 * MINUTE_MS;
 /**
  * How long a resource's deletion is remembered although nothing refers to the resource, in ms: a bucket restored from a
  * backup may refer to it again.

@@ -11,6 +11,7 @@ import {
   type StreamConfig,
 } from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../contracts/limits.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
 import { apiError, busError } from "./bus_error.ts";
@@ -45,11 +46,17 @@ export class AdminBus extends NatsBus implements BusAdmin {
     const changes: { what: string; send: () => Promise<unknown> }[] = [];
     for (const spec of specs) {
       const want = bucketStreamConfig(spec, fleetSize, replicas);
-      const read = () => streams.info(want.name).then(({ config }) => config, nullIfMissing);
-      const have = await this.#call(`read the configuration of bucket ${spec.name}`, read);
-      if (have === null) {
+      const read = () => streams.info(want.name).catch(nullIfMissing);
+      const info = await this.#call(`read the configuration of bucket ${spec.name}`, read);
+      if (info === null) {
         changes.push({ what: `create bucket ${spec.name}`, send: () => streams.add(want) });
         continue;
+      }
+      const have = info.config;
+      // The server would drop the oldest values to fit a smaller size. The margin is for writes that are under way.
+      const maxBytes = bucketMaxBytes(spec, fleetSize);
+      if (100 * info.state.bytes >= BUCKET_CROWDED_PERCENT * maxBytes) {
+        want.max_bytes = have.max_bytes < 0 ? have.max_bytes : Math.max(have.max_bytes, maxBytes);
       }
       const { changed, fixed: [conflict] } = compareStreamConfig(have, want);
       if (conflict !== undefined) {

@@ -6,10 +6,8 @@
 import type { BucketName } from "../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
-import { apiError } from "./bus_error.ts";
+import { API_ERROR, apiError } from "./bus_error.ts";
 import type { BucketSpace, BucketUsage, EntryVersion } from "./port.ts";
-
-const NO_MESSAGE = 10_037;
 
 export class NatsBucketSpace implements BucketSpace {
   readonly #core: BusCore;
@@ -32,7 +30,7 @@ export class NatsBucketSpace implements BucketSpace {
     // A recreated bucket counts from 1 again, so the bound below would cover its new values.
     const request = { subject: apiSubject("MSG.GET", bucket), what, data: JSON.stringify({ seq: revision }) };
     const { error, message } = jsonAnswer(await this.#core.request(request), what);
-    if (error?.err_code === NO_MESSAGE) return false;
+    if (error?.err_code === API_ERROR.messageNotFound) return false;
     if (error) throw apiError(error, what);
     const { subject, time } = message as { subject: string; time: string };
     if (subject !== filter || (receivedAtMs !== undefined && Date.parse(time) !== receivedAtMs)) return false;

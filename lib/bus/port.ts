@@ -133,7 +133,7 @@ export interface BucketSpace {
 export interface BusAdmin {
   readonly space: BucketSpace;
   /**
-   * Creates missing buckets and updates the configuration of existing ones.
+   * Creates missing buckets and updates the configuration of existing ones. A bucket shrinks only if that leaves it room.
    *
    * @param fleetSize The number of devices that `max_bytes` is sized for
    * @param replicas 1, 3 or 5

@@ -9,6 +9,14 @@ import { bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "./bus_
 const { name } = SMALL_BUCKET;
 
 export function testBusSpace(test: RegisterTest): void {
+  test("ensureBuckets() does not shrink a bucket at the cost of its values", async ({ bus }) => {
+    const bucket = await bus.bucket(name);
+    for (let index = 0; index < 10; index++) await bucket.put(`d${index}`, new Uint8Array(1_000));
+    const before = await bus.space.usage(name);
+    await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
+    assertEquals(await bus.space.usage(name), before);
+  });
+
   test("purge() frees a value or a marker, and watches go on without hearing of it", async ({ bus }) => {
     await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
     const bucket = await bus.bucket(name);

@@ -196,7 +196,7 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
       for (const spec of specs) {
         const stream = this.broker.stream(spec.name);
         if (stream === undefined) this.broker.createBucket(spec, fleetSize);
-        else stream.maxBytes = bucketMaxBytes(spec, fleetSize);
+        else stream.resize(bucketMaxBytes(spec, fleetSize));
       }
     });
   }

@@ -5,6 +5,7 @@
  */
 import type { BucketSpec } from "../../contracts/buckets.ts";
 import { storeError } from "../../lib/bus/bus_error.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../contracts/limits.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
 import type { BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
 
@@ -74,6 +75,10 @@ export class MemoryStream {
 
   get usedBytes(): number {
     return this.#bytes;
+  }
+
+  resize(maxBytes: number): void {
+    if (maxBytes > this.maxBytes || 100 * this.#bytes < BUCKET_CROWDED_PERCENT * maxBytes) this.maxBytes = maxBytes;
   }
 
   purge({ key, receivedAtMs, revision }: EntryVersion): boolean {
