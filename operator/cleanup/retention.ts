@@ -21,6 +21,8 @@ export interface Retention {
   readonly filter?: string;
   /** How long markers stay while the bucket has room; `Infinity` where they expire. Default the minimum. */
   readonly markerAgeMs?: number;
+  /** Set where readers take a bucket that ends before a revision they know for a lagging replica. */
+  readonly keepsNewest?: true;
   /** The markers that still prove something. Default none. */
   readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
   /** For a bucket in which a device can create keys: what it keeps even beyond its budget. */
@@ -39,14 +41,19 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     ]),
     // The generation proves a removal to the device.
     { bucket: BUCKETS.desiredState },
-    { bucket: BUCKETS.resources, markerAgeMs: DELETION_KEPT_MS, neededMarkers: () => neededDeletions(deployments) },
+    {
+      bucket: BUCKETS.resources,
+      markerAgeMs: DELETION_KEPT_MS,
+      keepsNewest: true,
+      neededMarkers: () => neededDeletions(deployments),
+    },
     // However long a device was away, it finds that its attempt was withdrawn.
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
     { bucket: BUCKETS.deviceInfo },
     { bucket: BUCKETS.deviceHeartbeat },
     // The group source's filter, so that the newest entry that it has seen is the one that stays.
-    { bucket: BUCKETS.deviceGroups, filter: "*" },
+    { bucket: BUCKETS.deviceGroups, filter: "*", keepsNewest: true },
   ];
 }
 

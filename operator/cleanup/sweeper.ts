@@ -141,7 +141,7 @@ class Sweep {
   }
 
   async run(isCrowded: boolean): Promise<{ purged: number; hasMore: boolean }> {
-    const { bucket, filter = ">", markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
+    const { filter = ">", keepsNewest, markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
     const untilMs = this.#context.time.nowMs() - (isCrowded ? MARKER_MIN_AGE_MS : markerAgeMs);
     const isNeeded = await neededMarkers?.();
     const markers: Listed[] = [];
@@ -154,8 +154,7 @@ class Sweep {
         bytesByDevice.set(id, (bytesByDevice.get(id) ?? 0) + entry.sizeBytes);
       }
     });
-    // The newest entry stays: readers take a bucket that ends too early for a lagging replica.
-    const purged = await this.#purge(markers.filter(({ revision }) => revision < lastRevision));
+    const purged = await this.#purge(markers.filter(({ revision }) => !keepsNewest || revision < lastRevision));
     // Values go only if the markers were not enough.
     if (markers.length === SWEEP_ENTRIES_MAX) return { purged, hasMore: true };
     return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };

@@ -62,7 +62,7 @@ async function open(changes: Partial<SweeperContext> = {}) {
   };
 }
 
-Deno.test("every bucket whose entries do not expire loses its old markers, except its newest entry", async () => {
+Deno.test("every bucket whose entries do not expire loses its old markers", async () => {
   const world = await open();
   const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name);
   for (const name of names) {
@@ -74,7 +74,10 @@ Deno.test("every bucket whose entries do not expire loses its old markers, excep
   await world.checkAfter(1);
   assertEquals(names.filter((name) => world.keys(name).includes("old")), [BUCKETS.resources]);
   await world.checkAfter(DELETION_KEPT_MS);
-  for (const name of names) assertEquals(world.keys(name), ["value", "newest"]);
+  for (const name of names) {
+    const detectsLag = name === BUCKETS.resources || name === BUCKETS.deviceGroups;
+    assertEquals(world.keys(name), detectsLag ? ["value", "newest"] : ["value"]);
+  }
 });
 
 for (const [percent, ageMs] of [[-1, 0], [0, -1], [0, 0], [1, 1]] as const) {
@@ -110,9 +113,9 @@ Deno.test("a deletion stays, in a full bucket and in the caches, while anything 
 Deno.test("a withdrawn attempt stays marked while its device is known", async () => {
   const world = await open();
   world.fleet.dropDevice("d1", "malformed");
-  world.delete(BUCKETS.upgradeIntent, ["d1", "d2", "newest"]);
+  world.delete(BUCKETS.upgradeIntent, ["d1", "d2"]);
   await world.checkAfter(SWEEP_INTERVAL_MS);
-  assertEquals(world.keys(BUCKETS.upgradeIntent), ["d1", "newest"]);
+  assertEquals(world.keys(BUCKETS.upgradeIntent), ["d1"]);
 });
 
 Deno.test("intent markers and results stay until their run is known to have ended", async () => {
@@ -164,7 +167,7 @@ Deno.test("the next check continues a sweep that failed, or that had too many ma
   const world = await open();
   world.delete(REPORTS, Array.from({ length: SWEEP_ENTRIES_MAX + 2 }, (_, index) => `d1.${index}`));
   world.bus.breakNextSnapshot = true;
-  for (const [afterMs, left] of [[SWEEP_INTERVAL_MS, SWEEP_ENTRIES_MAX + 2], [0, 2], [0, 1]] as const) {
+  for (const [afterMs, left] of [[SWEEP_INTERVAL_MS, SWEEP_ENTRIES_MAX + 2], [0, 2], [0, 0]] as const) {
     await world.checkAfter(afterMs);
     assertEquals(world.keys(REPORTS).length, left);
   }

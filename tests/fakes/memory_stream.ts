@@ -4,8 +4,8 @@
  * @module
  */
 import type { BucketSpec } from "../../contracts/buckets.ts";
-import { storeError } from "../../lib/bus/bus_error.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../contracts/limits.ts";
+import { storeError } from "../../lib/bus/bus_error.ts";
 import { matchesFilter } from "../../lib/bus/key.ts";
 import type { BusEntry, EntryVersion, WriteResult } from "../../lib/bus/port.ts";
 

@@ -78,7 +78,7 @@ Deno.test("two operators recover full replicated buckets", async (t) => {
     assert((await results.create("d1.new", new Uint8Array(1_000))).ok);
   });
 
-  await t.step("one that has no room for the marker of a deleted deployment's entry", async () => {
+  await t.step("one that has no room to remove a deleted deployment", async () => {
     const store = await openStore({ bus });
     const desired = await bus.bucket(BUCKETS.desiredState);
     const untilEntries = (count: number) =>
@@ -91,6 +91,9 @@ Deno.test("two operators recover full replicated buckets", async (t) => {
     await untilEntries(1);
     for (const size of [2_000, 1]) await fill((uid) => desired.put(`other.${uid}`, new Uint8Array(size)));
     await store.delete("FleetDeployment", "web");
+    await eventually("the entry's removal", async () => (await snapshotMap(desired, "d1.>")).size === 1);
+    // nats-server 2.10 takes the marker, and the generation fits only after a sweep. A new operator sweeps at once.
+    await using _third = await startOperator(cluster);
     await untilEntries(0);
   });
 });
