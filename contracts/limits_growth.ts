@@ -33,7 +33,7 @@ export const MARKER_MIN_AGE_MS = 15 * MINUTE_MS;
  * How long a resource's deletion is remembered although nothing refers to the resource, in ms: a bucket restored from a
  * backup may refer to it again.
  */
-export const DELETION_KEPT_MS = 30 * DAY_MS;
+export const DELETION_KEPT_MS = 21 * DAY_MS;
 
 /** Log states, and lines about malformed documents per window, that each device adds: one for each of its documents. */
 export const LOG_STATES_PER_DEVICE = 4;
