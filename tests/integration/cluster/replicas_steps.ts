@@ -6,6 +6,7 @@ import { openStore } from "../../../fleet/stores/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { BucketGroupSource, deviceMatchesStore } from "../../../operator/devices/group_source.ts";
+import { WatchTaker } from "../../conformance/bus_world.ts";
 import { release } from "../../fakes/operator_samples.ts";
 import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../nats/nats_cluster.ts";
 
@@ -92,6 +93,26 @@ export async function replicasSteps(t: Deno.TestContext): Promise<void> {
     for (const work of [() => bucket.get("a"), () => bucket.put("a", bytes("1"))]) {
       await eventually("the bucket to be gone", async () => await codeOf(work) === "E_BUS_NO_BUCKET");
     }
+  });
+
+  await t.step("a device without a consumer gets every write, although its server lags", async () => {
+    const name = BUCKETS.upgradeIntent;
+    await cluster.ensureBuckets(specsOf(name), 1);
+    const behind = cluster.other(await cluster.leader(name));
+    const device = await cluster.connect(behind, "a", { watchHeartbeatMs: 60_000 });
+    const intents = await bus.bucket(name);
+    const watch = new WatchTaker(await eventually("the bucket", () => device.bucket(name)), "a");
+    await watch.takeUntil("current");
+    await eventually("the consumer to go", async () => (await bus.consumerNames(name)).length === 0);
+    for (const value of ["1", "2", "3"]) {
+      const next = watch.next();
+      {
+        using _ = cluster.lag(behind);
+        await intents.put("a", bytes(value));
+      }
+      assertEquals(await next, `a=${value}@${value}`);
+    }
+    await watch.end();
   });
 
   await t.step("reads through a server that lags show the present", async () => {
