@@ -6,6 +6,7 @@
  *
  * @module
  */
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { BROKER_CLOCK_REFRESH_MS } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
@@ -15,7 +16,7 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 
 interface ConnectionKeeperOptions {
-  readonly bus: Pick<Bus, "connected" | "loginInClear" | "onStatus">;
+  readonly bus: Pick<Bus, "bucket" | "connected" | "loginInClear" | "onStatus">;
   readonly time: BrokerTime;
   readonly ensureBuckets: () => Promise<void>;
   /** Reconciliation can resume. */
@@ -81,6 +82,10 @@ export class ConnectionKeeper {
     const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {
+      // Only a read shows a lost quorum: servers report a bucket's configuration even without a leader.
+      await bus.bucket(BUCKETS.resources).catch((error) => {
+        if (isFleetError(error, "E_BUS_NO_LEADER")) throw error;
+      });
       await ensureBuckets();
       if (!await time.measure() && bus.connected) {
         log.state("broker clock", "the broker does not report its time, using the local clock", {}, "warn");

@@ -15,22 +15,22 @@ interface World {
   readonly told: string[];
   /** What was logged. */
   readonly lines: string[];
-  /** When set, ensuring the buckets fails with this code. */
-  failure: string | null;
+  /** When set, ensuring the buckets fails. */
+  fails: boolean;
 }
 
 async function withKeeper(test: (world: World) => Promise<void>): Promise<void> {
   const clock = new FakeClock();
   const bus = new MemoryBroker(() => clock.nowMs()).connect({ nowMs: () => clock.nowMs() });
-  const world: World = { clock, bus, time: new BrokerTime(bus, clock), told: [], lines: [], failure: null };
+  const world: World = { clock, bus, time: new BrokerTime(bus, clock), told: [], lines: [], fails: false };
   const ending = new AbortController();
   const keeper = new ConnectionKeeper({
     bus,
     time: world.time,
     ensureBuckets: () => {
       world.told.push("ensure");
-      if (world.failure === null) return Promise.resolve();
-      return Promise.reject(new FleetError("Cannot create bucket", { code: world.failure, retry: "transient" }));
+      if (!world.fails) return Promise.resolve();
+      return Promise.reject(new FleetError("Cannot create bucket: full", { code: "E_BUS_FULL", retry: "transient" }));
     },
     onReady: () => world.told.push("ready"),
     onAway: () => world.told.push("away"),
@@ -69,13 +69,13 @@ Deno.test("an outage pauses reconciliation; when it ends everything is reconcile
   }));
 
 Deno.test("a cluster without a leader is an outage, although the connection stays up", () =>
-  withKeeper(async (world) => {
-    const { clock, time, told } = world;
+  withKeeper(async ({ bus, clock, time, told }) => {
     told.length = 0;
-    world.failure = "E_BUS_NO_LEADER";
+    const { bucket } = bus;
+    bus.bucket = () => Promise.reject(new FleetError("Cannot read: no leader", { code: "E_BUS_NO_LEADER" }));
     await clock.advance(BROKER_CLOCK_REFRESH_MS);
-    assertEquals([told.slice(0, 2), time.watchedSinceMs], [["ensure", "away"], null]);
-    world.failure = null;
+    assertEquals([told, time.watchedSinceMs], [["away"], null]);
+    bus.bucket = bucket;
     await clock.advance(100);
     assertEquals([told.slice(-2), time.watchedSinceMs !== null], [["ensure", "ready"], true]);
   }));
@@ -95,12 +95,12 @@ Deno.test("buckets that cannot be made are tried again, and nothing is reconcile
   withKeeper(async (world) => {
     const { bus, clock, told } = world;
     bus.disconnect();
-    world.failure = "E_BUS_FULL";
+    world.fails = true;
     told.length = 0;
     bus.reconnect();
     await settle();
     assertEquals(told, ["ensure"]);
-    world.failure = null;
+    world.fails = false;
     await clock.advance(100);
     assertEquals(told, ["ensure", "ensure", "ready"]);
   }));

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError, isFleetError } from "../../../contracts/errors.ts";
+import { FleetError } from "../../../contracts/errors.ts";
 import { API_PREFIX, DEVICE_API_PREFIX } from "../../../contracts/subjects.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
@@ -73,15 +73,10 @@ export async function replicasSteps(t: Deno.TestContext): Promise<void> {
       for (; count < 100; count++) await bucket.put(`k${count}`, bytes("old"));
     };
     assertEquals((await assertRejects(fill, FleetError, full)).code, "E_BUS_FULL");
-    const refused = (error: unknown) => assertEquals(isFleetError(error, "E_BUS_FULL") && error.message, full);
-    // Whether these two are refused depends on the server's version.
-    const replaced = await bucket.put("k1", bytes("new")).catch(refused);
-    const deleted = await bucket.delete("k2").catch(refused);
+    await assertRejects(() => bucket.put("k1", bytes("longer")), FleetError, full);
+    await assertRejects(() => bucket.delete("k2"), FleetError, full);
     const entries = await snapshotMap(bucket, "*");
-    assertEquals([entries.get("k1")?.value, entries.size], [
-      bytes(replaced ? "new" : "old"),
-      count - (deleted ? 1 : 0),
-    ]);
+    assertEquals([entries.get("k1")?.value, entries.size], [bytes("old"), count]);
     await cluster.ensureBuckets(specs, 2);
     await bucket.put("k1", bytes("newer"));
     assert((await bucket.delete("k3")).ok);
