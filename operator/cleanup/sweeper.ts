@@ -34,16 +34,20 @@ export interface SweeperContext
   readonly isCurrent: () => boolean;
 }
 
+/** When to sweep a crowded bucket again, by the monotonic clock, and how full the last sweep left it. */
+interface Retry {
+  readonly atMs: number;
+  readonly pauseMs: number;
+  readonly percent: number;
+}
+
 /** Decides when each bucket is swept. */
 export class Sweeper {
   readonly #context: SweeperContext;
   /** Buckets whose routine sweep has not finished. */
   readonly #due = new Set<BucketName>();
   /** Buckets that stayed crowded. Reading one of them at every check would cost much and free nothing. */
-  readonly #retries = new Map<
-    BucketName,
-    { readonly atMs: number; readonly pauseMs: number; readonly percent: number }
-  >();
+  readonly #retries = new Map<BucketName, Retry>();
   #routineAtMs: number;
 
   constructor(context: SweeperContext) {
@@ -80,6 +84,11 @@ export class Sweeper {
       } catch (error) {
         if (!isFleetError(error)) throw error;
         log.state(`sweep ${bucket}`, "cannot sweep a bucket", { bucket, error: errorText(error) }, "warn");
+        if (error.code !== "E_BUS_AUTH") continue;
+        // A login that may not purge would otherwise read the whole bucket at every check.
+        this.#due.delete(bucket);
+        const pauseMs = MARKER_MIN_AGE_MS;
+        this.#retries.set(bucket, { atMs: clock.monotonicMs() + pauseMs, pauseMs, percent: 100 });
       }
     }
   }

@@ -9,6 +9,7 @@ import {
   SWEEP_INTERVAL_MS,
 } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
@@ -170,6 +171,17 @@ Deno.test("the next check continues a sweep that failed, or that had too many ma
   for (const [afterMs, left] of [[SWEEP_INTERVAL_MS, SWEEP_ENTRIES_MAX + 2], [0, 2], [0, 0]] as const) {
     await world.checkAfter(afterMs);
     assertEquals(world.keys(REPORTS).length, left);
+  }
+});
+
+Deno.test("a login that may not purge does not read the bucket again at the next check", async () => {
+  const world = await open();
+  world.bus.space.purge = () => Promise.reject(busError("E_BUS_AUTH", "Cannot purge: permission denied"));
+  world.delete(REPORTS, ["d1.a"]);
+  world.fillTo(REPORTS);
+  for (const [afterMs, reads] of [[SWEEP_INTERVAL_MS, 1], [MARKER_MIN_AGE_MS - 1, 1], [1, 2]] as const) {
+    await world.checkAfter(afterMs);
+    assertEquals(world.reads.length, reads);
   }
 });
 
