@@ -34,6 +34,6 @@ export function readMemory(): ProcessMemory {
 }
 
 /** Lets the peak begin anew, at what is resident now (`proc(5)`, clear_refs). */
-export function forgetPeak(): void {
-  Deno.writeTextFileSync("/proc/self/clear_refs", "5", { create: false });
+export function forgetPeak(pid = Deno.pid): void {
+  Deno.writeTextFileSync(`/proc/${pid}/clear_refs`, "5", { create: false });
 }

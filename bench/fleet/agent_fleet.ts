@@ -1,11 +1,13 @@
 /**
- * Measures a fleet of real agents: at rest, during a release to all, and after a server restart.
+ * Measures a fleet of real agents: at rest, after a server restart, and during a release to all.
  *
  * @module
  */
+import { WATCH_RECHECK_MS } from "../../contracts/limits.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { NatsServer } from "../../tests/nats/nats_server.ts";
 import type { LineServer } from "../line_server.ts";
+import { forgetPeak } from "../process_memory.ts";
 import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
 import { type Readings, renderNumber } from "./report.ts";
 import {
@@ -22,7 +24,7 @@ import {
   untilOnline,
 } from "./rig.ts";
 
-const SETTLE_S = 10;
+const SETTLE_S = WATCH_RECHECK_MS / 1_000;
 const HOUR_S = 3_600;
 const DAY_S = 24 * HOUR_S;
 
@@ -63,8 +65,9 @@ export async function measureAgents(run: FleetRun): Promise<Readings> {
   await untilOnline(operator, size);
   await record(await measureRest(fleet));
   await record(await measureMemory(fleet, empty, bare));
-  await record(await measureRelease(fleet));
   await record(await measureRestart(fleet));
+  // Last, so that it also proves that every agent has recovered from the restart.
+  await record(await measureRelease(fleet));
   return readings;
 }
 
@@ -96,7 +99,7 @@ async function meter(read: () => number | Promise<number>): Promise<() => Promis
 }
 
 async function measureRest({ hostPids, operator, restS, server, size }: Fleet): Promise<Readings> {
-  // Lets the server drop the consumers of the agents' first snapshots.
+  // Agents reread their keys once, shortly after they start.
   await systemClock.sleep(Math.min(restS, SETTLE_S) * 1_000);
   // Nested, so that the cost of reading the outer meters is not counted as CPU at rest.
   const wire = await meter(() => wireBytes(hostPids, server.port));
@@ -129,12 +132,14 @@ async function measureMemory(
     "memory: live, device / bare": agents.liveMib / bare.liveMib,
     "memory: server RSS per device, KiB": kibEach(agents.residentMib),
     "memory: server RSS per bare connection, KiB": kibEach(bare.residentMib),
+    "memory: RSS, device / bare": agents.residentMib / bare.residentMib,
     "memory: server RSS, MiB": full.residentMib,
     "memory: operator RSS, MiB": memoryOf(operator.pid).residentMib,
   };
 }
 
 async function measureRelease({ hostPids, hosts, operator, server, size }: Fleet): Promise<Readings> {
+  for (const { pid } of [server, operator]) forgetPeak(pid);
   const serverCpu = await meter(() => cpuS(server.pid));
   const operatorCpu = await meter(() => cpuS(operator.pid));
   const agentsCpu = await meter(() => sum(hostPids.map(cpuS)));
@@ -166,7 +171,6 @@ async function peakCores(pid: number, work: Promise<unknown>): Promise<number> {
 }
 
 async function measureRestart({ hosts, restS, server, size }: Fleet): Promise<Readings> {
-  await until("all watches", () => areWatchesCurrent(hosts));
   const { connectionsOpen } = await serverCounts(server);
   const stoppedS = nowS();
   await server.restart();

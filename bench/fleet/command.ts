@@ -18,7 +18,7 @@ const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;
 
 const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
-  --agents N,...     fleets of real agents: at rest, one release, a server restart
+  --agents N,...     fleets of real agents: at rest, a server restart, one release
   --scripted N,...   fleets of devices that only report: one release
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60

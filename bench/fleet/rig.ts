@@ -24,9 +24,11 @@ import { forEachInTurn } from "./turns.ts";
 
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */
 const DEVICES_PER_HOST = 2_500;
-const PHASE_TIMEOUT_MS = 600_000;
+const PHASE_TIMEOUT_MS = 1_200_000;
 const POLL_MS = 200;
 const HOST_PROGRAM = fileURLToPath(new URL("device_host.ts", import.meta.url));
+/** Saves CPU for the server: the NATS client builds an error, with a stack trace, for every request. */
+const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--stack-trace-limit=0";
 const RELEASE = release({ name: "next" });
 
 export function until<T>(what: string, condition: () => Promise<T>): Promise<Exclude<T, false | null | undefined>> {
@@ -121,7 +123,10 @@ export async function untilOnline({ store }: Operator, size: number): Promise<vo
   await forEachInTurn(
     deviceIds(size),
     (name) =>
-      until(`${name} to be online`, async () => (await store.get("Device", name))?.status?.liveness === "Online"),
+      until(
+        `${name} to be online`,
+        async () => (await store.get("Device", name).catch(() => null))?.status?.liveness === "Online",
+      ),
   );
 }
 
@@ -156,7 +161,7 @@ export async function startHosts(
   }
   // Each connection parses the whole trust store, so it holds one certificate.
   const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
-  const command = [...trust, Deno.execPath(), "run", "--allow-all", HOST_PROGRAM, kind, url, root];
+  const command = [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, HOST_PROGRAM, kind, url, root];
   const hosts: LineServer[] = [];
   for (let first = 0; first < size; first += DEVICES_PER_HOST) {
     const count = Math.min(DEVICES_PER_HOST, size - first);

@@ -100,7 +100,10 @@ export class SimulatedDevice {
       engine: () => null,
     }, new AbortController().signal);
     const failed = checks.find(({ result }) => result === "failed");
-    if (failed !== undefined) throw new Error(`Cannot pass the self-test's ${failed.name} check: ${failed.reason}`);
+    if (failed === undefined) return;
+    if (failed.failureClass !== "environment") throw new Error(`Cannot pass the self-test: ${failed.reason}`);
+    this.#options.onWarning(`repeating a self-test whose ${failed.name} check failed`);
+    await this.#selfTest(version);
   }
 
   /** An agent that fails is an unhandled rejection, which ends the process and so the benchmark. */
