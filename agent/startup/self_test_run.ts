@@ -121,8 +121,15 @@ async function readKeys(context: Context): Promise<void> {
   ]);
 }
 
-/** The last two come from a cluster that holds an election, or has placed the consumer on a dead server. */
-const SNAPSHOT_RETRY_CODES = ["E_BUS_CONSUMER_LIMIT", "E_BUS_NO_LEADER", "E_BUS_TIMEOUT"];
+const SNAPSHOT_RETRY_CODES = [
+  "E_BUS_CONSUMER_LIMIT",
+  // A cluster holds an election, or has placed the consumer on a dead server.
+  "E_BUS_NO_LEADER",
+  "E_BUS_TIMEOUT",
+  // The server drops a connection that a large listing overruns. The next listing uses flow control.
+  "E_BUS_SNAPSHOT_INCOMPLETE",
+  "E_BUS_UNREACHABLE",
+];
 
 /**
  * A server that stays at its consumer limit does not fail the check. Agents of earlier releases may hold every consumer,

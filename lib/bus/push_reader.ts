@@ -25,6 +25,13 @@ import type { BusEntry } from "./port.ts";
 
 const NANOS_PER_MS = 1_000_000;
 
+/**
+ * Device connections that lost a listing, perhaps because it was too large to be sent at once. Other devices do without
+ * flow control: to remove a consumer that has it, the server scans the API requests of the last minutes, which takes
+ * quadratic time when a whole fleet starts.
+ */
+const needFlowControl = new WeakSet<BusCore>();
+
 /** None of these may throw. */
 interface PushHandlers {
   readonly onEntry: (entry: BusEntry) => void;
@@ -63,6 +70,7 @@ export class PushReader {
   #sawMessage = false;
   #silentIntervals = 0;
   #created = false;
+  #isListing = true;
   #done = false;
 
   /** Entries may arrive before this returns. If it throws, nothing is left open. */
@@ -91,7 +99,10 @@ export class PushReader {
     this.#inbox = createInbox(deliveryPrefix);
     this.#keyStart = keySubject(source.bucket, "").length;
     const newestRevision = async () => (await readNewest(core, source.bucket, source.filter))?.revision ?? 0;
-    this.#caughtUp = new CaughtUp(newestRevision, handlers.onCaughtUp);
+    this.#caughtUp = new CaughtUp(newestRevision, () => {
+      this.#isListing = false;
+      handlers.onCaughtUp();
+    });
     // Messages sent while disconnected are lost, and the server soon drops the consumer.
     this.#unlisten = core.onStatus((status) => {
       if (status.kind === "disconnected") this.#lose("the connection was lost");
@@ -126,7 +137,7 @@ export class PushReader {
       max_deliver: 1,
       mem_storage: true,
       num_replicas: 1,
-      flow_control: true,
+      flow_control: this.#core.options.deviceId === undefined || needFlowControl.has(this.#core),
       idle_heartbeat: heartbeatMs * NANOS_PER_MS,
       inactive_threshold: idleMs * NANOS_PER_MS,
     };
@@ -199,6 +210,7 @@ export class PushReader {
   }
 
   #lose(why: string, cause?: unknown): void {
+    if (this.#isListing) needFlowControl.add(this.#core);
     const { bucket, filter } = this.#source;
     this.#end(busError("E_BUS_UNREACHABLE", `Cannot keep reading ${bucket}/${filter}: ${why}`, cause));
   }

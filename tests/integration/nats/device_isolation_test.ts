@@ -70,11 +70,24 @@ fleetTest("with the permissions of a device, all that an agent does works", asyn
   await b.flush(5_000);
 });
 
-fleetTest("a large snapshot reaches a device through the server's flow control", async ({ operator, b }) => {
+fleetTest("a device uses flow control only after it has lost a listing", async ({ operator, b }) => {
   const desired = await operator.bucket(BUCKETS.desiredState);
   const value = new Uint8Array(64 * 1_024);
   await Promise.all(Array.from({ length: 500 }, (_, index) => desired.put(`b.k${index}`, value)));
-  assertEquals((await snapshotMap(await b.bucket(BUCKETS.desiredState), "b.>")).size, 502);
+  const requested: boolean[] = [];
+  operator.core.connection.subscribe("$JS.API.CONSUMER.CREATE.>", {
+    callback: (_error, request) => void requested.push(JSON.parse(request.string()).config.flow_control),
+  });
+  await operator.flush(5_000);
+  const own = await b.bucket(BUCKETS.desiredState);
+  const cutOff = own.snapshot("b.>", ({ key }) => {
+    if (key === "b.x") void b.core.connection.reconnect();
+  });
+  await assertRejects(() => cutOff, FleetError);
+  await waitUntil("the reconnect", () => b.connected);
+  assertEquals((await snapshotMap(own, "b.>")).size, 502);
+  await operator.flush(5_000);
+  assertEquals(requested, [false, true]);
 });
 
 fleetTest("a device may not bind what it may not read", async ({ b }) => {
