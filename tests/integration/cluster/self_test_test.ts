@@ -38,3 +38,9 @@ Deno.test("a self-test outlasts an election, and fails if the cluster does not r
     const failed = await snapshotCheck(fixture, 50, () => leaderless);
     assertEquals([failed?.result, failed?.failureClass], ["failed", "environment"]);
   }));
+
+Deno.test("a self-test repeats a snapshot during which the server dropped the connection", () =>
+  AgentFixture.use(async (fixture) => {
+    const errors = [busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read"), busError("E_BUS_UNREACHABLE", "Cannot read")];
+    assertEquals((await snapshotCheck(fixture, 60_000, () => errors.shift()))?.result, "ok");
+  }));
