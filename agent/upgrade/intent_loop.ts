@@ -296,6 +296,8 @@ export class IntentCache<I extends IntentHeader> {
     const entry = await (await this.#source.bind()).get(key);
     // Whatever the informer delivered meanwhile is at least as new.
     if (this.#events !== before) return;
+    // The answer may come from a replica that lags, and only a new listing would deliver the intent again.
+    if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
     if (entry === null) this.#delete(key);
     else this.#put(entry);
   }

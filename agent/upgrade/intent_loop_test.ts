@@ -18,6 +18,8 @@ class HandBucket {
   #events: WatchEvent[] = [];
   #wake = Promise.withResolvers<void>();
   fail = false;
+  /** What each new watch starts with. */
+  listing: WatchEvent[] = [];
 
   readonly port: KvBucket = {
     name: BUCKETS.upgradeIntent,
@@ -37,6 +39,7 @@ class HandBucket {
 
   async *#watch(signal: AbortSignal): AsyncGenerator<WatchEvent> {
     const aborted = new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
+    yield* this.listing;
     while (!signal.aborted) {
       if (this.fail) throw new Error("the watch is broken");
       const event = this.#events.shift();
@@ -93,6 +96,21 @@ Deno.test("IntentCache ignores a read that is older than an informer event", () 
     bucket.reads[1]?.(null);
     await again;
     assertEquals(idOf(watch), null);
+  }));
+
+Deno.test("IntentCache gets back an intent that a read from a lagging replica has undone", () =>
+  watching(async (bucket, watch, clock) => {
+    bucket.listing = [{ kind: "entry", entry: entryOf(2, 2) }, { kind: "current" }];
+    await settle();
+    assertEquals(idOf(watch), uuidOf(2));
+    for (const stale of [null, entryOf(1, 1)]) {
+      const reading = watch.refresh(DEVICE_ID);
+      await settle();
+      bucket.reads.pop()?.(stale);
+      await reading;
+      await clock.advance(60_000);
+      assertEquals(idOf(watch), uuidOf(2));
+    }
   }));
 
 Deno.test("IntentCache drops a key that is missing after a relist, and accepts a lower revision", () =>
