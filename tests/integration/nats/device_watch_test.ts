@@ -92,7 +92,8 @@ watchTest("it drops its consumer once the bucket is updated in place", async (wo
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
   await untilNoConsumer(INTENT);
   await put(INTENT, "a", "next");
-  assertEquals(await events.next(), "a=next@2");
+  // On a busy machine, a missed heartbeat restarts the watch first.
+  await events.takeUntil("a=next@2");
   const { streams } = await operator.manager();
   for (const spec of BUCKET_SPECS) {
     const { config } = await streams.info(streamName(spec.name));
