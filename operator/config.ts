@@ -35,6 +35,7 @@ import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nat
 import { boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
+import { type ListenerSettings, listenerSettings } from "./metrics/listener.ts";
 
 /** The compiled limits, which `bounds` may lower. */
 export const DEFAULT_BOUNDS = {
@@ -66,6 +67,8 @@ const operatorConfigShape = object({
   replicas: optional(oneOf([1, 3, 5])),
   /** Default `device-spec`. */
   groups: optional(object({ source: oneOf(GROUP_SOURCES) })),
+  /** Where to serve `/healthz`, `/readyz` and `/metrics`. Default nowhere. */
+  metrics: optional(listenerSettings),
   /** Lowest level that is logged. Default `info`. */
   logLevel: optional(oneOf(LOG_LEVELS)),
   /** Default {@link DEFAULT_BOUNDS}. */
@@ -78,6 +81,7 @@ export interface OperatorConfig {
   readonly fleetSize: number;
   readonly replicas: 1 | 3 | 5;
   readonly groups: { readonly source: (typeof GROUP_SOURCES)[number] };
+  readonly metrics?: ListenerSettings;
   readonly logLevel: (typeof LOG_LEVELS)[number];
   readonly bounds: OperatorBounds;
 }
@@ -88,6 +92,7 @@ export const operatorConfig: Decoder<OperatorConfig> = refined(operatorConfigSha
   fleetSize: value.fleetSize ?? FLEET_SIZE_DEFAULT,
   replicas: value.replicas ?? 1,
   groups: value.groups ?? { source: "device-spec" },
+  ...(value.metrics && { metrics: value.metrics }),
   logLevel: value.logLevel ?? "info",
   bounds: { ...DEFAULT_BOUNDS, ...value.bounds },
 }));

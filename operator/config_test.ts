@@ -24,7 +24,7 @@ Deno.test("every problem is named at once, typos included", () => {
     "fleetSize: must be an integer, not a string",
     "replicas: is 2, must be one of 1, 3, 5",
     `bounds.lostAfterMs: is 0, must be from 1 to ${DEFAULT_BOUNDS.lostAfterMs}`,
-    "fleetsize: is unknown, expected one of nats, fleetSize, replicas, groups, logLevel, bounds",
+    "fleetsize: is unknown, expected one of nats, fleetSize, replicas, groups, metrics, logLevel, bounds",
   ]);
 });
 
@@ -36,6 +36,16 @@ Deno.test("groups come from the device's resource or from the bucket", () => {
     'groups.source: is "ldap", must be one of device-spec, bucket',
   ]);
   assertEquals(problems({ ...MINIMAL, groups: {} }), ["groups.source: is missing"]);
+});
+
+Deno.test("the metrics listener takes a port and an IP address", () => {
+  for (const metrics of [{ port: 0 }, { port: 65_535, host: "0.0.0.0" }, { port: 9464, host: "::" }]) {
+    assertEquals(operatorConfig({ ...MINIMAL, metrics }, "").metrics, metrics);
+  }
+  assertEquals(problems({ ...MINIMAL, metrics: { port: 65_536, host: "0.0.0.0:9464" } }), [
+    "metrics.port: is 65536, must be from 0 to 65535",
+    "metrics.host: must be an IP address without a port, such as 0.0.0.0 or ::",
+  ]);
 });
 
 for (const [name, limit] of Object.entries(DEFAULT_BOUNDS)) {

@@ -73,7 +73,7 @@ export class Operator {
     const deployments = new DeploymentCache(clock);
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
-    const isCurrent = () => time.watchedSinceMs !== null && this.#informers.every((informer) => informer.isCurrent);
+    const isCurrent = () => this.notReady === null;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({
       bus,
@@ -85,6 +85,12 @@ export class Operator {
       clock,
       log,
     });
+  }
+
+  /** Why the caches cannot be relied on, or null if they can. */
+  get notReady(): string | null {
+    if (this.#context.time.watchedSinceMs === null) return "waiting for NATS";
+    return this.#informers.every((informer) => informer.isCurrent) ? null : "reading the fleet";
   }
 
   /** Counters for logs and measurements. */

@@ -12,13 +12,15 @@ import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import type { OperatorConfig } from "./config.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./devices/group_source.ts";
+import { listen } from "./metrics/listener.ts";
+import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
 import { observing } from "./runtime/observe.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
 /** The program's dependencies and settings. */
 export interface RunOptions {
-  readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "replicas">;
+  readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "metrics" | "replicas">;
   /** Turns on observe mode, and receives each write instead of NATS. */
   readonly observe?: ((line: string) => void) | undefined;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
@@ -29,9 +31,13 @@ export interface RunOptions {
 /**
  * Runs until the signal aborts and the work in progress has finished.
  *
- * @throws {FleetError} `E_BUS_BUCKET_CONFLICT` if a bucket's configuration cannot be corrected
+ * @throws {FleetError} `E_BUS_BUCKET_CONFLICT` if a bucket's configuration cannot be corrected, `E_LISTEN`
  */
 export async function runOperator(options: RunOptions, signal: AbortSignal): Promise<void> {
+  const monitor = new Monitor();
+  // Observe mode runs beside a real operator, usually with the same configuration, and must not pass for one.
+  const metrics = options.observe === undefined ? options.config.metrics : undefined;
+  await using _listener = metrics && listen(metrics, monitor, options.log);
   while (!signal.aborted) {
     const bus = await options.connect(signal);
     const lifetime = new AbortController();
@@ -39,7 +45,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
       if (kind === "closed") lifetime.abort();
     });
     try {
-      await serve(bus, options, AbortSignal.any([signal, lifetime.signal]));
+      await serve(bus, options, monitor, AbortSignal.any([signal, lifetime.signal]));
     } catch (error) {
       if (signal.aborted || !lifetime.signal.aborted) throw error;
     } finally {
@@ -50,7 +56,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
   }
 }
 
-async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSignal): Promise<void> {
+async function serve(bus: Bus & BusAdmin, options: RunOptions, monitor: Monitor, signal: AbortSignal): Promise<void> {
   const { config: { bounds, fleetSize, groups, replicas }, log, observe } = options;
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
   if (observe === undefined) {
@@ -73,6 +79,7 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, signal: AbortSign
     fleetSize,
     groups: groups.source,
   });
+  using _ = monitor.follow(operator);
   await operator.run(signal);
   log.info("operator stopped");
 }

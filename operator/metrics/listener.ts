@@ -1,0 +1,82 @@
+/**
+ * Serves `/healthz`, `/readyz` and `/metrics`. Every answer comes from memory, so an outage of NATS delays none.
+ *
+ * @module
+ */
+import { isIP } from "node:net";
+import { type Decoded, integer, object, optional, text } from "../../contracts/codec.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import type { Logger } from "../../lib/log.ts";
+
+/** Decodes `metrics` in `operator.json`. */
+export const listenerSettings = object({
+  /** With 0 the system picks a port, and the log names it. */
+  port: integer(0, 65_535),
+  /** Default loopback, because the endpoints have no authentication. */
+  host: optional(text({
+    what: "an IP address",
+    maxChars: 64,
+    check: (host) => isIP(host) === 0 ? "must be an IP address without a port, such as 0.0.0.0 or ::" : undefined,
+  })),
+});
+export type ListenerSettings = Decoded<typeof listenerSettings>;
+
+export interface Monitored {
+  /** Why the operator is not reconciling, or null if it is. */
+  notReady(): string | null;
+  /** The metrics in the Prometheus text format. */
+  scrape(): string;
+}
+
+/** Listens until the result is disposed. @throws {FleetError} `E_LISTEN` */
+export function listen(
+  { host = "127.0.0.1", port }: ListenerSettings,
+  monitored: Monitored,
+  log: Logger,
+): AsyncDisposable & { readonly port: number } {
+  const closing = new AbortController();
+  try {
+    const server = Deno.serve({
+      hostname: host,
+      port,
+      signal: closing.signal,
+      onListen: ({ port }) => log.info("serving metrics", { host, port }),
+      onError: (error) => {
+        log.state("metrics", "cannot answer an HTTP request", { error: errorText(error) }, "error");
+        return new Response("internal error\n", { status: 500 });
+      },
+    }, (request) => answer(request, monitored));
+    return {
+      port: server.addr.port,
+      [Symbol.asyncDispose]: () => {
+        // Unlike `shutdown()`, this does not wait for a client that has stalled.
+        closing.abort();
+        return server.finished;
+      },
+    };
+  } catch (error) {
+    const message = `Cannot listen on metrics.host ${host}, metrics.port ${port}: ${errorText(error)}`;
+    throw new FleetError(message, { code: "E_LISTEN" });
+  }
+}
+
+function answer({ method, url }: Request, monitored: Monitored): Response {
+  if (method !== "GET" && method !== "HEAD") {
+    return new Response("method not allowed\n", { status: 405, headers: { allow: "GET, HEAD" } });
+  }
+  switch (URL.parse(url)?.pathname) {
+    // Independent of NATS: restarting the operator would not end an outage.
+    case "/healthz":
+      return new Response("ok\n");
+    case "/readyz": {
+      const why = monitored.notReady();
+      return why === null ? new Response("ok\n") : new Response(`${why}\n`, { status: 503 });
+    }
+    case "/metrics":
+      return new Response(monitored.scrape(), {
+        headers: { "content-type": "text/plain; version=0.0.4; charset=utf-8" },
+      });
+    default:
+      return new Response("not found: try /healthz, /readyz or /metrics\n", { status: 404 });
+  }
+}
