@@ -75,6 +75,8 @@ export const deviceStatus = object({
   blocked: optional(detail),
   liveness: oneOf(LIVENESS),
   livenessSince: instant,
+  /** Earliest expiry among its credentials and certificates, from its last heartbeat. */
+  credentialsExpireAt: optional(instant),
   upgrade: optional(deviceUpgrade),
   /** Whether the device refuses every attempt until root repairs it. */
   quarantined: flag,

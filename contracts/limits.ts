@@ -7,6 +7,7 @@
 
 export * from "./limits_artifacts.ts";
 export * from "./limits_deployments.ts";
+export * from "./limits_findings.ts";
 export * from "./limits_fleetctl.ts";
 export * from "./limits_growth.ts";
 export * from "./limits_nats.ts";

@@ -78,7 +78,8 @@ interface Tally {
 }
 
 const NOTHING: readonly string[] = [];
-const FAILING_STATES: ReadonlySet<TargetState> = new Set(["failed", "rolledBack", "quarantined", "lost"]);
+/** The states in which a release has gone wrong on a device. */
+export const FAILING_STATES: ReadonlySet<TargetState> = new Set(["failed", "rolledBack", "quarantined", "lost"]);
 
 /** Counts of every release. */
 export class ReleaseCounts {

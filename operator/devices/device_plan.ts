@@ -35,6 +35,7 @@ export interface HeartbeatReport {
   readonly blocked?: string;
   readonly deferred?: { readonly attemptId: string; readonly reason: string };
   readonly loginInClear?: true;
+  readonly credentialsExpireAt?: string;
 }
 
 /** The parts of an upgrade status that the decision and the device's status need. */
@@ -113,6 +114,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     generation: device.metadata.generation,
     info: facts.info,
     blocked: facts.heartbeat?.blocked,
+    // Kept when the heartbeat is lost, because it may be why the device is silent.
+    credentialsExpireAt: (facts.heartbeat ?? previous)?.credentialsExpireAt,
     liveness,
     upgrade: upgrade === null ? null : reportOf(upgrade),
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
@@ -247,6 +250,7 @@ export interface DeviceStatusFacts {
   readonly info: InfoMembers | null;
   /** From the heartbeat. */
   readonly blocked?: string | undefined;
+  readonly credentialsExpireAt?: string | undefined;
   readonly liveness: LivenessJudgement;
   readonly upgrade: UpgradeReport | null;
   readonly desired: DesiredReport | null;
@@ -275,6 +279,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     blocked: reported?.blocked,
     liveness: liveness.liveness,
     livenessSince: new Date(liveness.sinceMs).toISOString(),
+    credentialsExpireAt: facts.credentialsExpireAt,
     upgrade: nextUpgrade(previous?.upgrade, facts),
     quarantined: nextQuarantined(previous, facts.upgrade),
     desiredRelease: desired === null ? previous?.desiredRelease : desired.releaseName,

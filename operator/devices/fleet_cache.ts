@@ -15,6 +15,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -78,6 +79,7 @@ export class FleetCache {
   watchedVersion: string | null = null;
   readonly deletions: Deletions;
   readonly counts = new ReleaseCounts();
+  readonly fleetCounts = new FleetCounts();
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);
@@ -124,6 +126,7 @@ export class FleetCache {
     this.deletions.delete(record.id);
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
+    this.fleetCounts.replace(record.device, device);
     record.device = device;
     record.deviceProblem = null;
     return { change, releases: change === "none" ? [] : this.counts.set(record.id, device.status) };
@@ -137,6 +140,7 @@ export class FleetCache {
    */
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#record(id);
+    this.fleetCounts.replace(record.device, null);
     record.device = null;
     record.deviceProblem = problem;
     if (problem !== null) {
@@ -308,9 +312,12 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
     const { blocked, bootId, deferred, sequence, vitals } = decode(BUCKETS.deviceHeartbeat, heartbeat, entry, id);
     const beat = { boot: bootNumber(bootId), sequence };
     const loginInClear = vitals.loginInClear || undefined;
-    if (blocked === undefined && deferred === undefined && !loginInClear) return { value: ROUTINE_HEARTBEAT, beat };
+    const { credentialsExpireAt } = vitals;
+    if ((blocked ?? deferred ?? loginInClear ?? credentialsExpireAt) === undefined) {
+      return { value: ROUTINE_HEARTBEAT, beat };
+    }
     const deferral = deferred && { attemptId: deferred.attemptId, reason: deferred.reason };
-    return { value: defined({ blocked, deferred: deferral, loginInClear }), beat };
+    return { value: defined({ blocked, deferred: deferral, loginInClear, credentialsExpireAt }), beat };
   },
   [BUCKETS.upgradeIntent]: (entry, id, interner) => {
     const attempt = decode(BUCKETS.upgradeIntent, agentUpgradeAttempt, entry, id);

@@ -1,0 +1,135 @@
+/**
+ * Counts the fleet by liveness and site. Counts are updated when a device changes, so reading them never walks the fleet.
+ *
+ * @module
+ */
+import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
+import { FLEET_SILENT_WINDOW_MS, SITE_SILENT_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
+import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
+import { addCount, type Burst, Timeline } from "./timeline.ts";
+
+/** Devices with the same value of this label are assumed to share power and network. */
+export const SITE_LABEL = "site";
+
+export interface SiteCounts {
+  readonly site: string;
+  readonly devices: number;
+  readonly silent: number;
+  /** Devices on which their release has failed. */
+  readonly failed: number;
+}
+
+/** A site where most devices fell silent together. */
+export type SilentSite = SiteCounts & { readonly together: Burst };
+
+interface Site {
+  devices: number;
+  failed: number;
+  readonly silences: Timeline;
+}
+
+/** Includes `Unknown` devices that have reported before: a restart of NATS erases the heartbeats of silent devices. */
+export function isSilent({ agentVersion, liveness }: DeviceStatus): boolean {
+  return liveness === "Unknown" ? agentVersion !== undefined : liveness !== "Online";
+}
+
+export class FleetCounts {
+  readonly #liveness: Record<Liveness, number> = { Online: 0, Stale: 0, Lost: 0, Unknown: 0 };
+  readonly #sites = new Map<string, Site>();
+  readonly #mostlySilent = new Map<string, Site>();
+  readonly #pendingSilent = new Map<string, number>();
+  readonly #silences = new Timeline();
+  readonly #expiries = new Timeline();
+
+  /** `before` must be what was last counted for this device, which saves a second copy of the fleet. Null is no device. */
+  replace(before: Device | null, after: Device | null): void {
+    if (before !== null) this.#count(before, -1);
+    if (after !== null) this.#count(after, 1);
+  }
+
+  get devices(): number {
+    return Object.values(this.#liveness).reduce((sum, count) => sum + count);
+  }
+
+  /** A device without a status is `Unknown`. */
+  get byLiveness(): Readonly<Record<Liveness, number>> {
+    return { ...this.#liveness };
+  }
+
+  /** See {@link isSilent}. */
+  get silent(): number {
+    return this.#silences.size;
+  }
+
+  get longestSilentSinceMs(): number | undefined {
+    return this.#silences.firstMs;
+  }
+
+  /** The earliest expiry among online devices. Those of silent devices may have been renewed since. */
+  get credentialsExpireAtMs(): number | undefined {
+    return this.#expiries.firstMs;
+  }
+
+  /** Online devices whose credentials expire before this time. */
+  credentialsExpiringBefore(atMs: number): number {
+    return this.#expiries.size - this.#expiries.countFrom(atMs);
+  }
+
+  /** How many of a release's `pending` targets are not online. */
+  pendingSilentOf(release: string): number {
+    return this.#pendingSilent.get(release) ?? 0;
+  }
+
+  /** Sorted by name. Devices without the label are in no site. */
+  sites(): SiteCounts[] {
+    return [...this.#sites].map(([name, site]) => siteCounts(name, site)).sort(bySite);
+  }
+
+  /** Sorted by name. */
+  silentSites(): SilentSite[] {
+    return [...this.#mostlySilent].flatMap(([name, site]) => {
+      const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS);
+      return together !== undefined && isMost(together.count, site) ? [{ ...siteCounts(name, site), together }] : [];
+    }).sort(bySite);
+  }
+
+  /** The most devices that fell silent within {@link FLEET_SILENT_WINDOW_MS} during this period, and still are. */
+  largestSilence(fromMs: number, toMs: number): Burst | undefined {
+    return this.#silences.largestBurst(FLEET_SILENT_WINDOW_MS, fromMs, toMs);
+  }
+
+  #count({ metadata, status }: Device, by: 1 | -1): void {
+    const liveness = status?.liveness ?? "Unknown";
+    const state = status && targetState(status);
+    const silentSinceMs = status !== undefined && isSilent(status) ? Date.parse(status.livenessSince) : undefined;
+    this.#liveness[liveness] += by;
+    if (silentSinceMs !== undefined) this.#silences.add(silentSinceMs, by);
+    if (liveness === "Online" && status?.credentialsExpireAt !== undefined) {
+      this.#expiries.add(Date.parse(status.credentialsExpireAt), by);
+    }
+    if (liveness !== "Online" && state === "pending") addCount(this.#pendingSilent, status?.desiredRelease ?? "", by);
+
+    const name = metadata.labels?.[SITE_LABEL];
+    if (name === undefined) return;
+    const site = this.#sites.get(name) ?? { devices: 0, failed: 0, silences: new Timeline() };
+    site.devices += by;
+    if (state !== undefined && FAILING_STATES.has(state)) site.failed += by;
+    if (silentSinceMs !== undefined) site.silences.add(silentSinceMs, by);
+    if (site.devices === 0) this.#sites.delete(name);
+    else this.#sites.set(name, site);
+    if (isMost(site.silences.size, site)) this.#mostlySilent.set(name, site);
+    else this.#mostlySilent.delete(name);
+  }
+}
+
+function isMost(count: number, { devices }: Site): boolean {
+  return count >= URGENT_DEVICES_MIN && count * 2 > devices;
+}
+
+function siteCounts(site: string, { devices, failed, silences }: Site): SiteCounts {
+  return { site, devices, silent: silences.size, failed };
+}
+
+function bySite(a: SiteCounts, b: SiteCounts): number {
+  return a.site < b.site ? -1 : 1;
+}
