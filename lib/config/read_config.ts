@@ -138,26 +138,30 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
   }
 }
 
+/** Reads a file that only its owner and group may access. @throws as {@link readGuardedFile}, or if it is not text */
+export async function readSecretFile(path: string): Promise<string> {
+  const options = { what: "the secret", maxBytes: SECRET_FILE_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
+  return writtenSecret(await readGuardedFile(path, options));
+}
+
 /**
  * Checks at startup that every secret file is private, readable and not empty, rather than failing a login later.
  *
+ * @param files A file's `check` throws if its content is invalid
  * @throws {ConfigError} naming each field; `environment` unless this program rejects a file's content
  */
 export async function requireSecrets(
   configPath: string,
-  files: readonly { readonly field: string; readonly path: string }[],
+  files: readonly { readonly field: string; readonly path: string; readonly check?: (secret: string) => void }[],
 ): Promise<void> {
   const problems: string[] = [];
   let failureClass: "environment" | "version" = "environment";
-  for (const { field, path } of files) {
+  for (const { check, field, path } of files) {
     try {
-      const bytes = await readGuardedFile(path, {
-        what: "the secret",
-        maxBytes: SECRET_FILE_MAX_BYTES,
-        forbiddenMode: MODE_WORLD_ANY,
-      });
+      const secret = await readSecretFile(path);
       // An empty file means that the site has not provisioned the secret yet.
-      if (writtenSecret(bytes).trim() === "") problems.push(`${field}: ${path} is empty`);
+      if (secret.trim() === "") problems.push(`${field}: ${path} is empty`);
+      else check?.(secret);
     } catch (error) {
       problems.push(`${field}: ${errorText(error)}`);
       if (guardedFileFault(error) === "version") failureClass = "version";

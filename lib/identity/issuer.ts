@@ -1,0 +1,69 @@
+/**
+ * Addresses of an OpenID Connect issuer, and requests to it.
+ *
+ * @module
+ */
+import { type Decoder, text } from "../../contracts/codec.ts";
+import { IDENTITY_TEXT_MAX_CHARS, ISSUER_RESPONSE_MAX_BYTES, ISSUER_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { withDeadline } from "../deadline.ts";
+import { createClient } from "../http/proxy.ts";
+import { trustedAuthorities } from "../http/trusted_authorities.ts";
+
+const LOOPBACK_REGEXP = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
+
+/** Whoever can alter an issuer's responses can log in as any device, so plain HTTP must stay on the machine. */
+export const issuerUrl: Decoder<string> = text({
+  what: "a URL such as https://auth.example",
+  maxChars: IDENTITY_TEXT_MAX_CHARS,
+  pattern: /^https?:\/\/[!-~]+$/,
+  check(value) {
+    if (!URL.canParse(value)) return "is not a URL such as https://auth.example";
+    const { hostname, password, protocol, username } = new URL(value);
+    if (username !== "" || password !== "") return "must not contain a user or password";
+    return protocol === "https:" || LOOPBACK_REGEXP.test(hostname) ? undefined : "must use https, except on loopback";
+  },
+});
+
+/** An ID, an audience, a scope or a claim's name. */
+export const identityWord: Decoder<string> = text({
+  what: "ASCII text without spaces",
+  maxChars: IDENTITY_TEXT_MAX_CHARS,
+  pattern: /^[!-~]+$/,
+});
+
+export function issuerEndpoint(issuer: string, path: string): string {
+  return `${issuer.replace(/\/$/, "")}${path}`;
+}
+
+export interface IssuerResponse {
+  readonly status: number;
+  readonly bytes: Uint8Array;
+  /** The issuer's clock; NaN without a `Date` header. */
+  readonly dateMs: number;
+}
+
+interface IssuerRequest {
+  readonly url: string;
+  readonly caFile: string | undefined;
+  /** Makes it a POST. */
+  readonly form?: Readonly<Record<string, string>>;
+}
+
+/** Follows no redirects. @throws {Error} unless a whole response arrives within the limits */
+export function askIssuer({ url, caFile, form }: IssuerRequest, signal: AbortSignal): Promise<IssuerResponse> {
+  return withDeadline(ISSUER_TIMEOUT_MS, "reach the issuer", async (signal) => {
+    using client = url.startsWith("https:") ? createClient(url, trustedAuthorities(caFile)) : Deno.createHttpClient({});
+    const post = form === undefined ? {} : { method: "POST", body: new URLSearchParams(form) };
+    const { body, headers, status } = await fetch(url, { ...post, client, signal, redirect: "manual" });
+    const chunks = [];
+    let sizeBytes = 0;
+    for await (const chunk of body ?? []) {
+      sizeBytes += chunk.byteLength;
+      if (sizeBytes > ISSUER_RESPONSE_MAX_BYTES) {
+        throw new Error(`the response has more than ${ISSUER_RESPONSE_MAX_BYTES} bytes`);
+      }
+      chunks.push(chunk);
+    }
+    return { status, bytes: await new Blob(chunks).bytes(), dateMs: Date.parse(headers.get("date") ?? "") };
+  }, { signal });
+}

@@ -1,0 +1,95 @@
+/**
+ * Exchanges an assertion, signed with a service user's key, for an access token (RFC 7523).
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { sign } from "node:crypto";
+import { decodeBytes, integer, object, optional, text } from "../../contracts/codec.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { detail } from "../../contracts/formats.ts";
+import { ACCESS_TOKEN_MAX_CHARS, ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
+import { type IdentitySettings, tokenScopes } from "./identity_settings.ts";
+import { askIssuer, issuerEndpoint, type IssuerResponse } from "./issuer.ts";
+import type { ServiceKey } from "./service_key.ts";
+
+export interface AccessToken {
+  readonly value: string;
+  readonly lifetimeMs: number;
+}
+
+/** Issuers refuse an assertion from the future, so it is backdated. */
+const ASSERTION_BACKDATE_S = 20;
+const ASSERTION_LIFETIME_S = 300;
+/** A difference between the clocks that may explain a refusal. */
+const SUSPECT_SKEW_MS = 10_000;
+
+const granted = object({
+  access_token: text({
+    what: "a JWT; set the service user's access token type to JWT",
+    maxChars: ACCESS_TOKEN_MAX_CHARS,
+    pattern: /^[\w-]+\.[\w-]+\.[\w-]+$/,
+  }),
+  expires_in: integer(1),
+});
+
+const refused = object({ error: detail, error_description: optional(detail) });
+
+function assertion({ keyId, privateKey, userId }: ServiceKey, issuer: string, nowMs: number): string {
+  const iat = Math.floor(nowMs / 1_000) - ASSERTION_BACKDATE_S;
+  const signed = [
+    { alg: "RS256", kid: keyId },
+    { iss: userId, sub: userId, aud: issuer, iat, exp: iat + ASSERTION_LIFETIME_S, jti: crypto.randomUUID() },
+  ].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  return `${signed}.${sign("sha256", Buffer.from(signed), privateKey).toString("base64url")}`;
+}
+
+function tokenForm(settings: IdentitySettings, key: ServiceKey, nowMs: number): Record<string, string> {
+  const signed = assertion(key, settings.issuer, nowMs);
+  const scope = tokenScopes(settings).join(" ");
+  if (settings.grant !== "client-credentials") {
+    return { grant_type: "urn:ietf:params:oauth:grant-type:jwt-bearer", assertion: signed, scope };
+  }
+  return {
+    grant_type: "client_credentials",
+    client_id: key.userId,
+    client_assertion_type: "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",
+    client_assertion: signed,
+    scope,
+  };
+}
+
+function refusalText({ bytes, status }: IssuerResponse): string {
+  try {
+    return [`HTTP ${status}`, ...Object.values(decodeBytes(refused, bytes, ISSUER_RESPONSE_MAX_BYTES))].join(": ");
+  } catch {
+    return `HTTP ${status}`;
+  }
+}
+
+/** @throws {FleetError} `E_TOKEN` */
+export async function requestToken(
+  settings: IdentitySettings,
+  key: ServiceKey,
+  nowMs: number,
+  signal: AbortSignal,
+): Promise<AccessToken> {
+  const { caFile, issuer, tokenUrl: url = issuerEndpoint(issuer, "/oauth/v2/token") } = settings;
+  const ask = (atMs: number) => askIssuer({ url, caFile, form: tokenForm(settings, key, atMs) }, signal);
+  try {
+    let response = await ask(nowMs);
+    // A wrong clock must not lock a device out, so it tries again with the issuer's time.
+    if (response.status !== 200 && Math.abs(response.dateMs - nowMs) > SUSPECT_SKEW_MS) {
+      response = await ask(response.dateMs);
+    }
+    if (response.status !== 200) throw new Error(refusalText(response));
+    const token = decodeBytes(granted, response.bytes, ISSUER_RESPONSE_MAX_BYTES);
+    return { value: token.access_token, lifetimeMs: token.expires_in * 1_000 };
+  } catch (error) {
+    throw new FleetError(`Cannot get an access token from ${url}: ${errorText(error)}`, {
+      code: "E_TOKEN",
+      retry: "transient",
+      failureClass: "environment",
+    });
+  }
+}
