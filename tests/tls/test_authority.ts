@@ -20,6 +20,8 @@ export interface ServerCertificate {
 export interface IssueOptions {
   /** DNS names and IP addresses. @default `localhost`, `127.0.0.1` and `::1` */
   readonly names?: readonly string[];
+  /** Makes it a client's certificate, with this subject. */
+  readonly client?: string;
   /** @default yesterday */
   readonly notBefore?: Date;
   /** @default tomorrow */
@@ -79,7 +81,7 @@ export async function createTestAuthority(name = "Harmony Fleet test authority")
     const names = options.names ?? ["localhost", "127.0.0.1", "::1"];
     const serverKeys = await generateKeys();
     const certificate = await x509.X509CertificateGenerator.create({
-      subject: "CN=Harmony Fleet test server",
+      subject: options.client ?? "CN=Harmony Fleet test server",
       issuer: ca.subject,
       serialNumber: serialNumber(),
       notBefore: options.notBefore ?? new Date(now - DAY_MS),
@@ -90,7 +92,7 @@ export async function createTestAuthority(name = "Harmony Fleet test authority")
       extensions: [
         new x509.BasicConstraintsExtension(false, undefined, true),
         new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-        new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth]),
+        new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage[options.client ? "clientAuth" : "serverAuth"]]),
         new x509.SubjectAlternativeNameExtension(
           names.map((value): x509.JsonGeneralName => ({ type: isAddress(value) ? "ip" : "dns", value })),
         ),

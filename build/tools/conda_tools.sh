@@ -1,0 +1,40 @@
+# Finds or installs the large programs that only some tests need, for `./dev setup --all`; read by ../../dev. Without
+# them those tests say why they are skipped.
+# shellcheck shell=bash
+
+# Programs that are used together, and their packages on conda-forge. They must run outside their conda environment.
+readonly -A CONDA_TOOLS=(
+  ['etcd kube-apiserver kubectl']='etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-client=1.34.3'
+)
+
+# Whether every program of a group is in .tools/bin or PATH.
+has_programs() {
+  local name
+  for name in $1; do [[ -x $BIN/$name ]] || has "$name" || return 1; done
+}
+
+conda_tools_ready() {
+  local programs
+  for programs in "${!CONDA_TOOLS[@]}"; do has_programs "$programs" || return 1; done
+}
+
+install_from_conda() {
+  local programs=$1 dir=$TEMP/conda name packages
+  read -r -a packages <<<"${CONDA_TOOLS[$programs]}"
+  say "installing $programs from conda-forge"
+  rm -rf -- "$dir"
+  CONDA_PKGS_DIRS=$dir/packages XDG_CACHE_HOME=$dir/cache MAMBA_REGISTER_ENVS=false micromamba create --yes --quiet \
+    --root-prefix "$dir/root" --prefix "$dir/env" --override-channels --channel conda-forge --no-deps \
+    "${packages[@]}" >&2 || return 1
+  for name in $programs; do publish "$(readlink -f -- "$dir/env/bin/$name")" "$name" || return 1; done
+}
+
+install_conda_tools() {
+  local programs
+  for programs in "${!CONDA_TOOLS[@]}"; do
+    has_programs "$programs" && continue
+    need_network "$programs"
+    has micromamba && install_from_conda "$programs" && continue
+    say "cannot install $programs with micromamba: put them in PATH, or the tests that need them are skipped"
+  done
+}
