@@ -6,6 +6,7 @@
  */
 import type { Msg } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { WATCH_REREAD_HEARTBEATS } from "../../contracts/limits.ts";
 import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
@@ -76,7 +77,7 @@ export class DeviceWatch {
 
   async *#listAndFollow(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
     await untilConnected(this.#core, round.signal);
-    const entries = await this.#repeatListing();
+    const entries = await this.#repeatListing(round.signal);
     if (round.signal.aborted) return;
     if (entries === null) {
       yield* this.#consume(round);
@@ -88,17 +89,21 @@ export class DeviceWatch {
   }
 
   /** @returns null if a consumer is needed */
-  async #repeatListing(): Promise<BusEntry[] | null> {
-    if (this.#isDenied) return null;
-    try {
-      const entries = await this.#follower.repeatListing();
-      return entries !== null && await republishes(this.#core, this.#source.bucket, this.#source.filter)
-        ? entries
-        : null;
-    } catch {
-      // The consumer retries, and reports a failure that lasts.
-      return null;
+  async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
+    const { bucket, filter } = this.#source;
+    while (!this.#isDenied && !signal.aborted) {
+      try {
+        const entries = await this.#follower.repeatListing();
+        return entries !== null && await republishes(this.#core, bucket, filter) ? entries : null;
+      } catch (error) {
+        // The consumer retries, and reports a failure that lasts.
+        if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
+        // A server too busy for a read never recovers if a whole fleet then asks it for consumers.
+        this.#core.emit({ kind: "error", message: error.message });
+        await pause(systemClock, backoffMs(Infinity, this.#core.options.backoff), signal);
+      }
     }
+    return null;
   }
 
   /** An ordinary watch, until the round ends or notices can take over. */

@@ -4,6 +4,7 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/bucke
 import { NOTICE_KEYS_MAX } from "../../../contracts/limits.ts";
 import { keySubject, noticeSubject, streamName } from "../../../contracts/subjects.ts";
 import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin_bus.ts";
+import { busError } from "../../../lib/bus/bus_error.ts";
 import { republishes } from "../../../lib/bus/republish.ts";
 import { bytes, WatchTaker } from "../../conformance/bus_world.ts";
 import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
@@ -17,6 +18,7 @@ const FOLLOWED = [[DESIRED, "a.>", "a.x"], [INTENT, "a", "a"], [SYSTEM, "a.*", "
 interface World {
   readonly server: NatsServer;
   readonly operator: TestBus;
+  readonly device: TestBus;
   /** Watches as device `a`, past the first listing. */
   watch(bucket: BucketName, filter: string): Promise<WatchTaker>;
   put(bucket: BucketName, key: string, value: string): Promise<number>;
@@ -38,6 +40,7 @@ function watchTest(
     await body({
       server,
       operator,
+      device,
       async watch(bucket, filter) {
         const watch = stack.adopt(new WatchTaker(await device.bucket(bucket), filter), (watch) => watch.end());
         await watch.takeUntil("current");
@@ -110,6 +113,23 @@ watchTest("a consumer that prevents the mark does not stop the operator", async 
   await consumers.delete(streamName(INTENT), "audit");
   await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
   assertEquals(await republishes(operator.core, INTENT, "a"), true);
+});
+
+watchTest("reads that time out after a reconnect are repeated, not replaced by a consumer", async (world) => {
+  const { core } = world.device;
+  await world.put(INTENT, "a", "kept");
+  const events = await world.watch(INTENT, "a");
+  await world.untilNoConsumer(INTENT);
+  const directGet = core.directGet.bind(core);
+  let timeouts = 0;
+  core.directGet = (...args) => {
+    if (timeouts === 3) return directGet(...args);
+    timeouts++;
+    return Promise.reject(busError("E_BUS_TIMEOUT", "Cannot read: no answer"));
+  };
+  await world.server.restart();
+  await events.takeUntil("a=kept@1");
+  assertEquals(timeouts, 3);
 });
 
 watchTest("a forged notice yields nothing and hides no write", async ({ operator, put, untilNoConsumer, watch }) => {
