@@ -2,9 +2,12 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
+import { TEST_BOUNDS } from "./operator_world.ts";
 
 testOnNats("a broker that dies and comes back costs no device and no attempt", async (world, server) => {
-  await world.operator();
+  // Long enough that a busy machine does not make a device stale by itself.
+  const staleAfterMs = 4_000;
+  await world.operator({ bounds: { ...TEST_BOUNDS, staleAfterMs, lostAfterMs: 2 * staleAfterMs } });
   const ids = ["d1", "d2", "d3"];
   for (const id of ids) world.device(id, { phaseMs: 50 });
   for (const id of ids) await world.groups(id, ["edge"]);
@@ -15,7 +18,7 @@ testOnNats("a broker that dies and comes back costs no device and no attempt", a
 
   await server.kill9();
   // Longer than a silence that makes a device stale.
-  await new Promise((resolve) => setTimeout(resolve, 1_500));
+  await new Promise((resolve) => setTimeout(resolve, staleAfterMs + 500));
   await server.restart();
   await waitUntil("the connection", () => world.bus.connected);
   // The heartbeats were in memory: the operator makes their bucket again.
