@@ -4,11 +4,18 @@
  * @module
  */
 
-/** One run of `deno test`. */
-export interface TestSuite {
+import { dirname } from "node:path";
+
+/** One `deno test` process. Shards run side by side, and some tests change their process's environment or umask. */
+export interface Shard {
   readonly name: string;
   /** Arguments of `deno test` after the common ones: flags and files. */
   readonly args: readonly string[];
+}
+
+export interface TestSuite {
+  readonly name: string;
+  readonly shards: readonly Shard[];
   /** Whether `./dev ok` runs it. */
   readonly quick: boolean;
 }
@@ -39,11 +46,20 @@ export function isDocumented(path: string): boolean {
 export function testSuites(paths: readonly string[], withExamples: readonly string[]): TestSuite[] {
   const tests = Object.groupBy(paths.filter(isTest), suiteOf);
   const suites: TestSuite[] = [
-    { name: "unit", args: ["--parallel", ...tests.unit ?? []], quick: true },
-    { name: "doc", args: ["--doc", ...withExamples.filter(isDocumented)], quick: true },
-    ...Object.keys(SLOW_SUITES).map((name) => ({ name, args: tests[name] ?? [], quick: false })),
+    { name: "unit", shards: shard("unit", ["--no-check", "--parallel"], tests.unit), quick: true },
+    // `./dev check` covers every file, but not the examples.
+    { name: "doc", shards: shard("doc", ["--doc"], withExamples.filter(isDocumented)), quick: true },
+    ...Object.keys(SLOW_SUITES).map((name) => ({ name, shards: shardsByFolder(tests[name]), quick: false })),
   ];
-  return suites.filter((suite) => suite.args.some((arg) => !arg.startsWith("--")));
+  return suites.filter((suite) => suite.shards.length > 0);
+}
+
+function shardsByFolder(files: readonly string[] = []): Shard[] {
+  return [...Map.groupBy(files, dirname)].flatMap(([folder, inFolder]) => shard(folder, ["--no-check"], inFolder));
+}
+
+function shard(name: string, flags: readonly string[], files: readonly string[] = []): Shard[] {
+  return files.length === 0 ? [] : [{ name, args: [...flags, ...files] }];
 }
 
 function isTest(path: string): boolean {

@@ -10,6 +10,7 @@ const TREE = [
   "tests/fakes/clock_test.ts",
   "tests/simulation/crash/matrix_test.ts",
   "tests/simulation/crash/matrix.ts",
+  "tests/simulation/tasks/model_test.ts",
   "tests/architecture/rules_test.ts",
   "tests/golden/wire.json",
   "docs/wire.md",
@@ -20,11 +21,27 @@ Deno.test("testSuites() sorts every test into one suite, and finds the documente
   assertEquals(testSuites(TREE, EXAMPLES), [
     {
       name: "unit",
-      args: ["--parallel", "contracts/ids_test.ts", "tests/fakes/clock_test.ts", "tests/architecture/rules_test.ts"],
+      shards: [{
+        name: "unit",
+        args: [
+          "--no-check",
+          "--parallel",
+          "contracts/ids_test.ts",
+          "tests/fakes/clock_test.ts",
+          "tests/architecture/rules_test.ts",
+        ],
+      }],
       quick: true,
     },
-    { name: "doc", args: ["--doc", "mod.ts", "lib/log.ts"], quick: true },
-    { name: "simulation", args: ["tests/simulation/crash/matrix_test.ts"], quick: false },
+    { name: "doc", shards: [{ name: "doc", args: ["--doc", "mod.ts", "lib/log.ts"] }], quick: true },
+    {
+      name: "simulation",
+      shards: [{ name: "tests/simulation/crash", args: ["--no-check", "tests/simulation/crash/matrix_test.ts"] }, {
+        name: "tests/simulation/tasks",
+        args: ["--no-check", "tests/simulation/tasks/model_test.ts"],
+      }],
+      quick: false,
+    },
   ]);
 });
 
@@ -42,5 +59,7 @@ Deno.test("selectSuites() picks by name and by kind, and passes the rest on", ()
   assertEquals(names("--outside"), ["simulation"]);
   assertEquals(names("simulation", "unit", "--", "--filter", "x"), ["unit", "simulation"]);
   assertStringIncludes(String(names("crush")), 'no suite "crush"');
+  assertEquals(names("--jobs=1", "doc"), ["doc"]);
+  assertStringIncludes(String(names("--jobs=0")), "at least 1");
   assertStringIncludes(String(names("--fast")), "unknown option: --fast");
 });
