@@ -55,6 +55,15 @@ export const DEVICE_API_PREFIX = "$JS.fleet.API";
 /** Prefix of all delivery subjects of device consumers, which the devices' account imports. */
 export const DELIVERY_PREFIX = "fleet.deliver";
 
+/** The user that may read every bucket and write none, as `fleetctl nats init` creates it. */
+export const READ_ONLY_USER = "dashboard@fleet";
+
+/** Prefix of the delivery subjects of {@link READ_ONLY_USER}'s consumers, which its account imports. */
+export const READ_ONLY_DELIVERY_PREFIX = "fleet.view";
+
+/** An empty stream that a restore creates. While it exists, operators only observe. */
+export const RESTORE_HOLD_STREAM = "FLEET_RESTORE_HOLD";
+
 /** Subject that returns a connection's user, its permissions and the server's time. */
 export const USER_INFO_SUBJECT = "$SYS.REQ.USER.INFO";
 

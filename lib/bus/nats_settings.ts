@@ -28,7 +28,13 @@ import {
   SNAPSHOT_STALL_TIMEOUT_MS,
   WATCH_HEARTBEAT_MS,
 } from "../../contracts/limits.ts";
-import { consumerNamePrefix, deliveryPrefix, inboxPrefix } from "../../contracts/subjects.ts";
+import {
+  consumerNamePrefix,
+  deliveryPrefix,
+  inboxPrefix,
+  READ_ONLY_DELIVERY_PREFIX,
+  READ_ONLY_USER,
+} from "../../contracts/subjects.ts";
 import type { BackoffOptions } from "../deadline.ts";
 
 const SERVER_URL_REGEXP = /^(?:nats|tls):\/\/(?:\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(?::[0-9]{1,5})?\/?$/;
@@ -171,7 +177,7 @@ export interface ResolvedBusOptions {
 }
 
 /** For programs other than the agent. No device may subscribe below this prefix. */
-const PROGRAM_INBOX_PREFIX = "_INBOX_fleet";
+export const PROGRAM_INBOX_PREFIX = "_INBOX_fleet";
 const PROGRAM_CONSUMER_PREFIX = "fleet_";
 
 /** @throws {FleetError} `E_BUS_CONFIG` for an invalid URL, one with a login, or too few or too many servers */
@@ -187,13 +193,15 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     }
   }
   const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
+  const isReadOnly = auth.kind === "password" && auth.user === READ_ONLY_USER;
+  const programDeliveries = isReadOnly ? READ_ONLY_DELIVERY_PREFIX : PROGRAM_INBOX_PREFIX;
   return {
     servers,
     name,
     auth,
     deviceId,
     inboxPrefix: deviceId === undefined ? PROGRAM_INBOX_PREFIX : inboxPrefix(deviceId),
-    deliveryPrefix: deviceId === undefined ? PROGRAM_INBOX_PREFIX : deliveryPrefix(deviceId),
+    deliveryPrefix: deviceId === undefined ? programDeliveries : deliveryPrefix(deviceId),
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
     caFile: tls.caFile,
     tlsRequired: tls.required ?? (tls.caFile !== undefined || servers.some((server) => server.startsWith("tls:"))),

@@ -25,6 +25,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]]
   ["lib/bus/", ["npm:@nats-io/", "npm:tweetnacl"]],
   ["operator/callout/", ["npm:jose"]],
   ["fleetctl/", ["npm:commander", "npm:yaml"]],
+  ["fleetctl/nats/", ["npm:@peculiar/x509", "npm:reflect-metadata"]],
 ];
 
 const PROGRAM_FOLDERS = ["agent/", "updater/", "operator/", "fleetctl/"];

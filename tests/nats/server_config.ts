@@ -3,14 +3,9 @@
  *
  * @module
  */
-import { deviceAccount, devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
+import { fleetAccounts, type FleetUsers, type ServerUser } from "../../fleetctl/nats/accounts.ts";
 
-/** One user of a server. Without permissions it may do everything in its account. */
-export interface ServerUser {
-  readonly user: string;
-  readonly password: string;
-  readonly permissions?: SubjectPermissions;
-}
+export type { ServerUser };
 
 /** Certificate that the server shows. */
 export interface ServerTls {
@@ -27,48 +22,9 @@ export function usersConfig(users: readonly ServerUser[]): string {
   return `authorization: ${JSON.stringify({ users })}\n`;
 }
 
-/** Account of the buckets, with the programs that may use all of them. */
-const FLEET_ACCOUNT = "FLEET";
-/** Account of the devices. */
-const DEVICES_ACCOUNT = "DEVICES";
-
-/** Who may connect to a server with the two accounts of a fleet. */
-export interface FleetUsers {
-  /** Operators and people. */
-  readonly programs: readonly ServerUser[];
-  /** Devices; each logs in with its id as the user. */
-  readonly devices: readonly { readonly deviceId: string; readonly password: string }[];
-}
-
-/**
- * The two accounts of a fleet, as `contracts/subjects.ts` wants them: buckets and operators in one, devices
- * in the other, each with its own permissions.
- *
- * @param users Who may connect
- */
-export function fleetAccountsConfig({ programs, devices }: FleetUsers): string {
-  const { services, streams, mappings } = deviceAccount();
-  const links = [...services.map((service) => ({ service })), ...streams.map((stream) => ({ stream }))];
-  const accounts = {
-    [FLEET_ACCOUNT]: {
-      jetstream: "enabled",
-      users: programs,
-      mappings,
-      exports: links.map((link) => ({ ...link, accounts: [DEVICES_ACCOUNT] })),
-    },
-    [DEVICES_ACCOUNT]: {
-      users: devices.map(({ deviceId, password }) => ({
-        user: deviceId,
-        password,
-        permissions: devicePermissions(deviceId),
-      })),
-      imports: links.map((link) => {
-        const [[kind, subject]] = Object.entries(link) as [[string, string]];
-        return { [kind]: { account: FLEET_ACCOUNT, subject } };
-      }),
-    },
-  };
-  return `accounts: ${JSON.stringify(accounts)}\n`;
+/** The accounts of `fleetctl nats init` with a test's own users. `control_plane.ts` runs the whole configuration. */
+export function fleetAccountsConfig(users: FleetUsers): string {
+  return `accounts: ${JSON.stringify(fleetAccounts(users))}\n`;
 }
 
 /**

@@ -1,0 +1,138 @@
+/**
+ * The server's accounts and what their users may do, all derived from the bucket table. Members are named as in the
+ * server's configuration.
+ *
+ * @module
+ */
+import { BUCKET_SPECS, type BucketName } from "../../contracts/buckets.ts";
+import {
+  API_PREFIX,
+  deviceAccount,
+  devicePermissions,
+  keySubject,
+  READ_ONLY_DELIVERY_PREFIX,
+  READ_ONLY_USER,
+  RESTORE_HOLD_STREAM,
+  streamName,
+  type SubjectPermissions,
+  USER_INFO_SUBJECT,
+} from "../../contracts/subjects.ts";
+import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
+
+export const ACCOUNTS = { fleet: "FLEET", devices: "DEVICES", viewers: "VIEWERS", callout: "AUTH", system: "SYS" };
+
+/** No device id contains `@`, so these cannot collide with a device that logs in by password. */
+export const USERS = {
+  operator: "operator@fleet",
+  callout: "callout@fleet",
+  dashboard: READ_ONLY_USER,
+  system: "system@fleet",
+};
+
+/** Without permissions, a user may do everything in its account. */
+export interface ServerUser {
+  readonly user: string;
+  readonly password: string;
+  readonly permissions?: SubjectPermissions;
+}
+
+export interface FleetUsers {
+  /** Operators and administrators. */
+  readonly programs: readonly ServerUser[];
+  /** Devices that log in with their id and a password. */
+  readonly devices: readonly { readonly deviceId: string; readonly password: string }[];
+  readonly viewers?: readonly ServerUser[];
+}
+
+type ByKind<T> = { readonly service?: T; readonly stream?: T };
+
+export interface ServerAccount {
+  readonly users: readonly ServerUser[];
+  readonly jetstream?: "enabled";
+  readonly mappings?: Readonly<Record<string, string>>;
+  readonly exports?: readonly (ByKind<string> & { readonly accounts: readonly string[] })[];
+  readonly imports?: readonly ByKind<{ readonly account: string; readonly subject: string }>[];
+}
+
+/** Like the devices' prefix. The viewers' account maps the standard prefix to it, so clients never see it. */
+const VIEWER_API_PREFIX = "$JS.view.API";
+
+function readSubjects(api: string, bucket: BucketName): string[] {
+  const stream = streamName(bucket);
+  return [
+    `${api}.DIRECT.GET.${stream}.>`,
+    `${api}.STREAM.MSG.GET.${stream}`,
+    `${api}.STREAM.INFO.${stream}`,
+    `${api}.CONSUMER.CREATE.${stream}.>`,
+    `${api}.CONSUMER.DELETE.${stream}.*`,
+    `$JS.FC.${stream}.*.*`,
+  ];
+}
+
+/** An operator cannot delete a bucket, or end the hold that follows a restore. */
+export function operatorPermissions(): SubjectPermissions {
+  const buckets = BUCKET_SPECS.flatMap(({ name }) => [
+    ...readSubjects(API_PREFIX, name),
+    ...["CREATE", "UPDATE", "PURGE"].map((verb) => `${API_PREFIX}.STREAM.${verb}.${streamName(name)}`),
+    keySubject(name, ">"),
+  ]);
+  return {
+    publish: { allow: [USER_INFO_SUBJECT, `${API_PREFIX}.STREAM.INFO.${RESTORE_HOLD_STREAM}`, ...buckets] },
+    subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`] },
+  };
+}
+
+/**
+ * The account of the buckets, and those that import from it. Viewers need an account of their own for the same reason
+ * as devices: within one account, whoever may read can write through a reply subject.
+ */
+export function fleetAccounts({ programs, devices, viewers = [] }: FleetUsers): Record<string, ServerAccount> {
+  const forDevices = deviceAccount();
+  const forViewers = {
+    services: BUCKET_SPECS.flatMap(({ name }) => readSubjects(VIEWER_API_PREFIX, name)),
+    streams: [`${READ_ONLY_DELIVERY_PREFIX}.>`],
+  };
+  const permissions = {
+    // The server checks permissions after it has applied the mapping.
+    publish: { allow: [USER_INFO_SUBJECT, ...forViewers.services] },
+    subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`, ...forViewers.streams] },
+  };
+  return {
+    [ACCOUNTS.fleet]: {
+      jetstream: "enabled",
+      users: programs,
+      mappings: { ...forDevices.mappings, [`${VIEWER_API_PREFIX}.>`]: `${API_PREFIX}.>` },
+      exports: exportsTo({ [ACCOUNTS.devices]: forDevices, [ACCOUNTS.viewers]: forViewers }),
+    },
+    [ACCOUNTS.devices]: {
+      users: devices.map(({ deviceId: user, password }) => ({ user, password, permissions: devicePermissions(user) })),
+      imports: importsOf(forDevices),
+    },
+    [ACCOUNTS.viewers]: {
+      users: viewers.map((viewer) => ({ ...viewer, permissions })),
+      mappings: { [`${API_PREFIX}.>`]: `${VIEWER_API_PREFIX}.>` },
+      imports: importsOf(forViewers),
+    },
+  };
+}
+
+type Shared = Readonly<Record<"services" | "streams", readonly string[]>>;
+
+function exportsTo(importers: Readonly<Record<string, Shared>>) {
+  return (["service", "stream"] as const).flatMap((kind) => {
+    const subjectsOf = (account: string) => importers[account]?.[`${kind}s`] ?? [];
+    const all = Object.keys(importers);
+    return Array.from(new Set(all.flatMap(subjectsOf)), (subject) => ({
+      [kind]: subject,
+      accounts: all.filter((account) => subjectsOf(account).includes(subject)),
+    }));
+  });
+}
+
+function importsOf({ services, streams }: Shared) {
+  const account = ACCOUNTS.fleet;
+  return [
+    ...services.map((subject) => ({ service: { account, subject } })),
+    ...streams.map((subject) => ({ stream: { account, subject } })),
+  ];
+}

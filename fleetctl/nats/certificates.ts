@@ -1,0 +1,78 @@
+/**
+ * The control plane's own CA, and the servers' certificates. ECDSA makes the cheapest handshake for a server that a
+ * whole fleet reconnects to. All keys and certificates are PEM.
+ *
+ * @module
+ */
+import { createPrivateKey, createPublicKey, generateKeyPairSync, X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+import { errorText } from "../../contracts/errors.ts";
+import { AUTHORITY_VALID_DAYS, CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../contracts/limits.ts";
+
+const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
+const DAY_MS = 86_400_000;
+const AUTHORITY_NAME = "CN=Harmony Fleet NATS CA";
+
+export interface CertifiedKey {
+  readonly cert: string;
+  readonly key: string;
+}
+
+export function newKey(): string {
+  return String(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ type: "pkcs8", format: "pem" }));
+}
+
+/** Certifies a server's key for its host, or without `server` the CA's own key. */
+export async function certify(
+  authorityKey: string,
+  nowMs: number,
+  server?: { readonly host: string; readonly key: string },
+): Promise<string> {
+  // Loaded here, so that other commands start faster.
+  await import("reflect-metadata");
+  const x509 = await import("@peculiar/x509");
+  const publicKey = (key: string) => new Uint8Array(createPublicKey(key).export({ type: "spki", format: "der" }));
+  const pkcs8 = x509.PemConverter.decodeFirst(authorityKey);
+  const certificate = await x509.X509CertificateGenerator.create({
+    issuer: AUTHORITY_NAME,
+    subject: server === undefined ? AUTHORITY_NAME : "CN=Harmony Fleet NATS server",
+    // For clocks that are a little behind.
+    notBefore: new Date(nowMs - DAY_MS),
+    notAfter: new Date(nowMs + DAY_MS * (server === undefined ? AUTHORITY_VALID_DAYS : CERTIFICATE_VALID_DAYS)),
+    signingAlgorithm: ALGORITHM,
+    publicKey: publicKey(server?.key ?? authorityKey),
+    signingKey: await crypto.subtle.importKey("pkcs8", pkcs8, ALGORITHM, false, ["sign"]),
+    extensions: server === undefined
+      ? [
+        new x509.BasicConstraintsExtension(true, 0, true),
+        new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign, true),
+        await x509.SubjectKeyIdentifierExtension.create(publicKey(authorityKey)),
+      ]
+      : [
+        new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+        // On a route, a server is also a client.
+        new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth]),
+        new x509.SubjectAlternativeNameExtension([{ type: isIP(server.host) ? "ip" : "dns", value: server.host }]),
+        await x509.AuthorityKeyIdentifierExtension.create(publicKey(authorityKey)),
+      ],
+  });
+  return `${certificate.toString("pem").trimEnd()}\n`;
+}
+
+/** Why a server cannot use a certificate for these hosts at that time; null if it can. */
+export function certificateProblem({ cert, key }: CertifiedKey, hosts: readonly string[], atMs: number): string | null {
+  try {
+    const certificate = new X509Certificate(cert);
+    if (!certificate.checkPrivateKey(createPrivateKey(key))) return "it does not match the key";
+    if (Date.parse(certificate.validTo) < atMs) return `it expired on ${certificate.validTo}`;
+    const missing = hosts.find((host) => !(isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host)));
+    return missing === undefined ? null : `it is not valid for ${missing}`;
+  } catch (error) {
+    return `expected a certificate and an unencrypted key in PEM format (${errorText(error)})`;
+  }
+}
+
+export function needsRenewal(server: CertifiedKey, host: string, authorityKey: string, nowMs: number): boolean {
+  return certificateProblem(server, [host], nowMs + CERTIFICATE_RENEW_DAYS * DAY_MS) !== null ||
+    !new X509Certificate(server.cert).verify(createPublicKey(authorityKey));
+}

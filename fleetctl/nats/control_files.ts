@@ -1,0 +1,144 @@
+/**
+ * The files of a control plane: one subfolder for each server, program and person, with all that it needs and no more.
+ * Secrets are generated only where they are missing, so a second run changes nothing, and deleting one rotates it.
+ *
+ * @module
+ */
+import { randomBytes } from "node:crypto";
+import { accepts } from "../../contracts/codec.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { zitadelTokenSettings } from "../../fleet/identity/callout_settings.ts";
+import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
+import { USERS } from "./accounts.ts";
+import { certificateProblem, certify, needsRenewal, newKey } from "./certificates.ts";
+import type { Folder } from "./folder.ts";
+import { type Plan, plan as planDecoder, serverName, serverUrls } from "./plan.ts";
+import { configText, serverConfig, type ServerSecrets } from "./server_config.ts";
+
+export const PLAN_FILE = "plan.json";
+/** What clients trust. */
+export const CA_FILE = "ca.pem";
+export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
+/** The site's own certificate, which servers show to clients instead of the generated one. */
+export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
+
+export function readPlan(folder: Folder): Plan {
+  const plan = folder.json(PLAN_FILE, planDecoder);
+  if (plan !== null) return plan;
+  throw folder.unusable("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
+}
+
+export function passwordOf(folder: Folder, owner: string): string {
+  return folder.secret(`${owner}/password`, () => randomBytes(32).toString("hex"));
+}
+
+function publicKeyOf(folder: Folder, kind: CalloutKeyKind): string {
+  const seed = folder.secret(seedFile(kind), () => newCalloutSeed(kind));
+  try {
+    return calloutPublicKey(kind, seed);
+  } catch (error) {
+    throw folder.unusable(seedFile(kind), error);
+  }
+}
+
+const adminUser = (name: string) => `${name}@admins`;
+
+function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
+  const passwords = Object.fromEntries(Object.keys(USERS).map((role) => [role, passwordOf(folder, role)]));
+  return {
+    passwords: passwords as ServerSecrets["passwords"],
+    admins: plan.admin.map((name) => ({ user: adminUser(name), password: passwordOf(folder, `admins/${name}`) })),
+    devices: folder.list("devices")
+      .filter((name) => accepts(deviceIdFormat, name) && folder.read(`devices/${name}/password`) !== null)
+      .map((deviceId) => ({ deviceId, password: passwordOf(folder, `devices/${deviceId}`) })),
+    callout: {
+      issuer: publicKeyOf(folder, "signing"),
+      xkey: publicKeyOf(folder, "encryption"),
+    },
+  };
+}
+
+/** @throws {FleetError} if one is missing: only `init` may generate them */
+export function savedSecrets(folder: Folder, plan: Plan): ServerSecrets {
+  const secrets = secretsOf(folder, plan);
+  const [missing] = folder.changes.keys();
+  if (missing !== undefined) throw folder.unusable(missing, "it is missing; run 'fleetctl nats init'");
+  return secrets;
+}
+
+/** Brings the folder in line with the plan. The caller saves it. */
+export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: number): Promise<void> {
+  folder.write(PLAN_FILE, jsonText(plan));
+  const trusted = await writeCertificates(folder, plan, nowMs);
+  writeServerConfigs(folder, plan);
+  writeClientConfigs(folder, plan, folder.write(CA_FILE, trusted));
+  for (const name of folder.list("admins")) if (!plan.admin.includes(name)) folder.remove(`admins/${name}`);
+}
+
+export function writeServerConfigs(folder: Folder, plan: Plan): void {
+  const secrets = secretsOf(folder, plan);
+  for (const index of plan.host.keys()) {
+    folder.write(`${serverName(index)}/nats.conf`, configText(serverConfig(plan, secrets, index)));
+  }
+}
+
+/** @returns the CAs that clients must trust */
+async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Promise<string> {
+  if (folder.read(CA_FILE) !== null && folder.read("ca/key.pem") === null) {
+    throw folder.unusable("ca/key.pem", "it is missing, and a new CA would lock out every device; restore it");
+  }
+  const caKey = folder.secret("ca/key.pem", newKey);
+  const issue = (keyFile: string, server?: { host: string; key: string }) =>
+    certify(caKey, nowMs, server).catch((error) => Promise.reject(folder.unusable(keyFile, error)));
+  const caCert = folder.read("ca/cert.pem") ?? folder.write("ca/cert.pem", await issue("ca/key.pem"));
+  const caProblem = certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
+  if (caProblem !== null) throw folder.unusable("ca/cert.pem", caProblem);
+  const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
+  const siteProblem = site.cert || site.key ? certificateProblem(site, plan.host, nowMs) : null;
+  if (siteProblem !== null) throw folder.unusable(SITE_TLS.cert, siteProblem);
+  for (const [index, host] of plan.host.entries()) {
+    const file = (base: string) => `${serverName(index)}/${base}`;
+    const key = `${folder.secret(file("node-key.pem"), newKey)}\n`;
+    let cert = folder.read(file("node-cert.pem")) ?? "";
+    if (needsRenewal({ cert, key }, host, caKey, nowMs)) cert = await issue(file("node-key.pem"), { host, key });
+    folder.write(file("node-cert.pem"), cert);
+    folder.write(file("node-ca.pem"), caCert);
+    folder.write(file("key.pem"), site.key || key);
+    folder.write(file("cert.pem"), site.cert || cert);
+  }
+  return caCert + (folder.read(SITE_TLS.ca) ?? "");
+}
+
+function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
+  const login = (owner: string, user: string, base: string) => {
+    folder.write(`${owner}/${CA_FILE}`, trusted);
+    return { servers: serverUrls(plan), user, passwordFile: `${base}password`, caFile: `${base}${CA_FILE}` };
+  };
+  const fieldsOf = (name: string) => folder.json(name, (value): Record<string, unknown> => Object(value));
+  // Fields that a person has added stay.
+  const merge = (name: string, fields: object) =>
+    folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
+  const forService = (role: keyof typeof USERS, fields: object) =>
+    merge(`${role}/${role}.json`, { nats: login(role, USERS[role], `${plan.targetDir}/${role}/`), ...fields });
+  // Relative paths, so that a person can keep the folder anywhere.
+  const forFleetctl = (owner: string, user: string) => merge(`${owner}/fleetctl.json`, login(owner, user, ""));
+
+  forService("operator", { fleetSize: plan.fleetSize, replicas: plan.host.length });
+  if (plan.zitadelUrl !== undefined && plan.zitadelProject !== undefined) {
+    const tokens = zitadelTokenSettings(plan.zitadelUrl, plan.zitadelProject);
+    const before = fieldsOf("callout/callout.json")?.tokens as Partial<typeof tokens> | undefined;
+    const isSameIssuer = before?.issuer === tokens.issuer && before.audience === tokens.audience;
+    forService("callout", {
+      signingKeyFile: `${plan.targetDir}/${seedFile("signing")}`,
+      encryptionKeyFile: `${plan.targetDir}/${seedFile("encryption")}`,
+      // Claims that were adapted to another kind of issuer stay too.
+      tokens: isSameIssuer ? before : tokens,
+    });
+  }
+  forFleetctl("dashboard", USERS.dashboard);
+  for (const name of plan.admin) forFleetctl(`admins/${name}`, adminUser(name));
+}
+
+function jsonText(value: object): string {
+  return `${JSON.stringify(value, null, 2)}\n`;
+}

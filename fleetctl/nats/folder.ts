@@ -1,0 +1,94 @@
+/**
+ * A folder of small text files with secrets. Changes are collected and then saved together, so that bad input and a dry
+ * run change nothing.
+ *
+ * @module
+ */
+import { dirname, join, resolve } from "node:path";
+import type { Decoder } from "../../contracts/codec.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+
+/** New folders admit only their owner. The installer opens each to one service's group, which its files inherit. */
+const FOLDER_MODE = 0o700;
+const FILE_MODE = 0o640;
+
+export class Folder {
+  readonly path: string;
+  /** Null removes a file or folder. */
+  readonly changes = new Map<string, string | null>();
+
+  constructor(path: string) {
+    this.path = resolve(path);
+  }
+
+  /** Null if there is no such file. */
+  read(name: string): string | null {
+    const changed = this.changes.get(name);
+    return changed !== undefined ? changed : this.#ifPresent(name, (path) => writtenText(Deno.readFileSync(path)));
+  }
+
+  /** Null if there is no such file. */
+  json<T>(name: string, decoder: Decoder<T>): T | null {
+    const text = this.read(name);
+    try {
+      return text === null ? null : decoder(parseWrittenJson(text).value, "");
+    } catch (error) {
+      throw this.unusable(name, error);
+    }
+  }
+
+  /** The names in a subfolder, sorted. */
+  list(name: string): string[] {
+    const saved = this.#ifPresent(name, (path) => Array.from(Deno.readDirSync(path), (entry) => entry.name)) ?? [];
+    const added = [...this.changes.keys()].flatMap((path) =>
+      path.startsWith(`${name}/`) ? path.slice(name.length + 1).split("/", 1) : []
+    );
+    return [...new Set([...saved, ...added])].sort();
+  }
+
+  write(name: string, text: string): string {
+    if (this.read(name) !== text) this.changes.set(name, text);
+    return text;
+  }
+
+  /** The file's content without surrounding blanks. It is generated if the file is missing. */
+  secret(name: string, generate: () => string): string {
+    const secret = (this.read(name) ?? this.write(name, `${generate().trim()}\n`)).trim();
+    if (secret === "") throw this.unusable(name, "it is empty; delete it to generate a new one");
+    return secret;
+  }
+
+  remove(name: string): void {
+    this.changes.set(name, null);
+  }
+
+  unusable(name: string, problem: unknown): FleetError {
+    return new FleetError(`Cannot use ${join(this.path, name)}: ${errorText(problem)}`, { code: "E_USAGE" });
+  }
+
+  /** Replaces each file atomically, in the order of the changes. */
+  async save(): Promise<void> {
+    for (const [name, text] of this.changes) {
+      const path = join(this.path, name);
+      try {
+        await Deno.mkdir(dirname(path), { recursive: true, mode: FOLDER_MODE });
+        if (text === null) await Deno.remove(path, { recursive: true });
+        else await replaceFile(osFileSystem, path, new TextEncoder().encode(text), { mode: FILE_MODE });
+      } catch (error) {
+        throw this.unusable(name, error);
+      }
+    }
+  }
+
+  #ifPresent<T>(name: string, read: (path: string) => T): T | null {
+    try {
+      return read(join(this.path, name));
+    } catch (error) {
+      if (error instanceof Deno.errors.NotFound) return null;
+      throw this.unusable(name, error);
+    }
+  }
+}

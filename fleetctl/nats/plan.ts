@@ -1,0 +1,80 @@
+/**
+ * `plan.json`: the choices from which `fleetctl nats init` derives a control plane's files. It holds no secret.
+ *
+ * @module
+ */
+import { isIP } from "node:net";
+import { type Decoded, decodeError, integer, list, object, optional, refined, text } from "../../contracts/codec.ts";
+import { absolutePath } from "../../contracts/formats.ts";
+import { ADMINISTRATORS_MAX, FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { issuerUrl } from "../../lib/identity/issuer.ts";
+
+/** Where `install.sh --control-plane` keeps the files. */
+export const DEFAULT_FOLDER = "/etc/harmony-control";
+
+export const PLAN_DEFAULTS = {
+  port: 4222,
+  routePort: 6222,
+  listen: ["0.0.0.0"],
+  fleetSize: FLEET_SIZE_DEFAULT,
+  admin: ["admin"],
+  dataDir: "/var/lib/harmony-control",
+};
+
+const HOST = "a host name or IP address, without scheme or port";
+const host = refined(text({ what: HOST, maxChars: 253 }), (value, path) => {
+  if (isIP(value) === 0 && !/^[a-z0-9-]+(?:\.[a-z0-9-]+)*$/i.test(value)) throw decodeError(path, `must be ${HOST}`);
+  return value.toLowerCase();
+});
+const port = integer(1, 65_535);
+const name = text({
+  what: "a name of letters, digits, dots, hyphens and underscores",
+  maxChars: 63,
+  pattern: /^\w[\w.-]*$/,
+});
+
+/** Each member is named after its option. */
+const planShape = object({
+  host: list(host, 3, 1),
+  port,
+  routePort: port,
+  listen: list(host, 3, 1),
+  fleetSize: integer(1, FLEET_SIZE_MAX),
+  admin: list(name, ADMINISTRATORS_MAX, 1),
+  dataDir: absolutePath,
+  targetDir: absolutePath,
+  zitadelUrl: optional(refined(issuerUrl, (url) => url.replace(/\/$/, ""))),
+  zitadelProject: optional(name),
+});
+
+export type Plan = Decoded<typeof planShape>;
+
+export const plan = refined(planShape, (value) => {
+  for (const field of ["host", "admin"] as const) {
+    if (new Set(value[field]).size < value[field].length) throw decodeError(field, "must not repeat a name");
+  }
+  if (value.host.length === 2) throw decodeError("host", "must be given once, or three times for a cluster");
+  if (value.listen.length > 1 && value.listen.length !== value.host.length) {
+    throw decodeError("listen", "must be given once, or once for each host");
+  }
+  if (value.host.length > 1 && value.port === value.routePort) {
+    throw decodeError("routePort", "must differ from the client port");
+  }
+  if ((value.zitadelUrl === undefined) !== (value.zitadelProject === undefined)) {
+    throw decodeError(value.zitadelUrl === undefined ? "zitadelUrl" : "zitadelProject", "is required to use Zitadel");
+  }
+  return value;
+});
+
+/** Also the name of the server's folder. */
+export function serverName(index: number): string {
+  return `nats-${index + 1}`;
+}
+
+export function address(host: string, port: number): string {
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+export function serverUrls({ host, port }: Plan): string[] {
+  return host.map((name) => `tls://${address(name, port)}`);
+}

@@ -1,0 +1,107 @@
+/**
+ * The complete configuration of one NATS server, as a pure function of the plan and the secrets.
+ *
+ * @module
+ */
+import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
+import {
+  CLUSTER_SYNC_INTERVAL_S,
+  LOGIN_TIMEOUT_MS,
+  NATS_CONTROL_LINE_BYTES,
+  SERVER_CONNECTIONS_MIN,
+  SERVER_STORAGE_FACTOR,
+} from "../../contracts/limits.ts";
+import {
+  ACCOUNTS,
+  fleetAccounts,
+  type FleetUsers,
+  operatorPermissions,
+  type ServerAccount,
+  type ServerUser,
+  USERS,
+} from "./accounts.ts";
+import { address, type Plan, serverName } from "./plan.ts";
+
+export interface ServerSecrets {
+  readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
+  readonly admins: readonly ServerUser[];
+  readonly devices: FleetUsers["devices"];
+  /** The public halves of the callout's signing and encryption keys. */
+  readonly callout: { readonly issuer: string; readonly xkey: string };
+}
+
+export type ServerConfig = ReturnType<typeof serverConfig>;
+
+/** @param index The server's position in the plan */
+export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) {
+  const name = serverName(index);
+  const file = (base: string) => `${plan.targetDir}/${name}/${base}`;
+  const [host = "", listen = ""] = [plan.host[index], plan.listen[index] ?? plan.listen[0]];
+  const clustered = plan.host.length > 1;
+  const timeout = LOGIN_TIMEOUT_MS / 1_000;
+  const accounts = allAccounts(secrets);
+  // The callout decides on every other user, even one that has the right password.
+  const auth_users = Object.values(accounts).flatMap(({ users }) => users.map(({ user }) => user));
+  return {
+    server_name: name,
+    listen: address(listen, plan.port),
+    // A device opens a second connection for an upgrade's self-test.
+    max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
+    max_control_line: NATS_CONTROL_LINE_BYTES,
+    tls: { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout },
+    jetstream: {
+      store_dir: `${plan.dataDir}/${name}`,
+      max_file_store: storageBytes("file", plan.fleetSize),
+      max_memory_store: storageBytes("memory", plan.fleetSize),
+      sync_interval: clustered ? `${CLUSTER_SYNC_INTERVAL_S}s` : "always",
+    },
+    ...(clustered && {
+      client_advertise: address(host, plan.port),
+      cluster: {
+        name: "fleet",
+        listen: address(listen, plan.routePort),
+        advertise: address(host, plan.routePort),
+        routes: plan.host.toSpliced(index, 1).map((other) => `nats://${address(other, plan.routePort)}`),
+        // The generated CA signs nothing but these servers, so a certificate proves membership.
+        tls: {
+          cert_file: file("node-cert.pem"),
+          key_file: file("node-key.pem"),
+          ca_file: file("node-ca.pem"),
+          verify: true,
+          timeout,
+        },
+      },
+    }),
+    authorization: {
+      timeout,
+      ...(plan.zitadelUrl !== undefined &&
+        { auth_callout: { ...secrets.callout, account: ACCOUNTS.callout, auth_users } }),
+    },
+    system_account: ACCOUNTS.system,
+    accounts,
+  };
+}
+
+function allAccounts({ passwords, admins, devices }: ServerSecrets): Record<string, ServerAccount> {
+  const login = (role: keyof typeof USERS) => ({ user: USERS[role], password: passwords[role] });
+  return {
+    [ACCOUNTS.system]: { users: [login("system")] },
+    [ACCOUNTS.callout]: { users: [login("callout")] },
+    ...fleetAccounts({
+      programs: [...admins, { ...login("operator"), permissions: operatorPermissions() }],
+      viewers: [login("dashboard")],
+      devices,
+    }),
+  };
+}
+
+function storageBytes(storage: BucketSpec["storage"], fleetSize: number): number {
+  const buckets = BUCKET_SPECS.filter((bucket) => bucket.storage === storage);
+  return SERVER_STORAGE_FACTOR * buckets.reduce((sum, bucket) => sum + bucketMaxBytes(bucket, fleetSize), 0);
+}
+
+/** The server's format is a superset of JSON. */
+export function configText(config: object): string {
+  const settings = Object.entries(config).map(([name, value]) => `${name}: ${JSON.stringify(value, null, 2)}\n`);
+  return `# Written by "fleetctl nats init", which overwrites any changes. Contains passwords.\n${settings.join("")}`;
+}
