@@ -41,32 +41,39 @@ export async function writeOciLayout(
 ): Promise<Record<string, string>> {
   const blobs = join(folder, "blobs", "sha256");
   await Deno.mkdir(blobs, { recursive: true });
-  const putDocument = async (mediaType: string, document: unknown): Promise<OciDescriptor> => {
-    const bytes = new TextEncoder().encode(JSON.stringify(document));
-    const sha256 = createHash("sha256").update(bytes).digest("hex");
-    await Deno.writeFile(join(blobs, sha256), bytes);
-    return { mediaType, digest: `sha256:${sha256}`, size: bytes.length };
-  };
-  const empty = await putDocument(OCI_EMPTY_TYPE, {});
+  const empty = await putDocument(blobs, OCI_EMPTY_TYPE, {});
   const tags: (OciDescriptor & { readonly annotations: Record<string, string> })[] = [];
   for (const form of ["compiled", "script"] as const) {
     const manifests: (readonly [Architecture, OciDescriptor])[] = [];
     for (const agent of agents.filter((candidate) => candidate.form === form)) {
       await linkBlob(agent.path, join(blobs, agent.sha256));
-      const manifest = await putDocument(OCI_MANIFEST_TYPE, agentManifest({ ...agent, version }, empty));
+      const manifest = await putDocument(blobs, OCI_MANIFEST_TYPE, agentManifest({ ...agent, version }, empty));
       manifests.push([agent.arch, manifest]);
     }
     if (manifests.length === 0) continue;
-    const index = await putDocument(OCI_INDEX_TYPE, agentIndex(manifests));
+    const index = await putDocument(blobs, OCI_INDEX_TYPE, agentIndex(manifests));
     tags.push({ ...index, annotations: { "org.opencontainers.image.ref.name": ociTag(version, form) } });
   }
+  await writeIndex(folder, tags);
+  return Object.fromEntries(
+    tags.map(({ annotations, digest }) => [annotations["org.opencontainers.image.ref.name"] ?? "", digest]),
+  );
+}
+
+/** Stores a JSON document under its digest. */
+export async function putDocument(blobs: string, mediaType: string, document: unknown): Promise<OciDescriptor> {
+  const bytes = new TextEncoder().encode(JSON.stringify(document));
+  const sha256 = createHash("sha256").update(bytes).digest("hex");
+  await Deno.writeFile(join(blobs, sha256), bytes);
+  return { mediaType, digest: `sha256:${sha256}`, size: bytes.length };
+}
+
+/** Writes the two files that make a folder of blobs a layout. */
+export async function writeIndex(folder: string, tags: readonly OciDescriptor[]): Promise<void> {
   await Deno.writeTextFile(join(folder, "oci-layout"), `${JSON.stringify({ imageLayoutVersion: "1.0.0" })}\n`);
   await Deno.writeTextFile(
     join(folder, "index.json"),
     `${JSON.stringify({ schemaVersion: 2, mediaType: OCI_INDEX_TYPE, manifests: tags })}\n`,
-  );
-  return Object.fromEntries(
-    tags.map(({ annotations, digest }) => [annotations["org.opencontainers.image.ref.name"] ?? "", digest]),
   );
 }
 

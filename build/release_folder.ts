@@ -187,7 +187,7 @@ async function copySupport(folder: string): Promise<void> {
   await Deno.chmod(join(folder, "install.sh"), 0o755);
 }
 
-async function digestOf(path: string): Promise<string> {
+export async function digestOf(path: string): Promise<string> {
   const digest = await digestFile(osFileSystem, path, { maxBytes: Number.MAX_SAFE_INTEGER });
   if (digest === null) throw new Error(`Cannot read ${path}: it is gone`);
   return digest.sha256;

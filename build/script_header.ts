@@ -25,6 +25,13 @@ const COMMON_FLAGS = [
   "--ext=js",
 ];
 
+/** The arguments of deno that precede the script's path. */
+export function denoArguments(program: Program): string[] {
+  const words = ["run", ...COMMON_FLAGS, ...program.permissions];
+  if (program.v8Flags.length > 0) words.push(`--v8-flags=${program.v8Flags.join(",")}`);
+  return words;
+}
+
 /**
  * The header lines for a program that the deno at `denoPath` runs, each ended by a newline. The variable `FLEET_DENO`
  * names another deno, where the program's own place for it is not there yet.
@@ -33,8 +40,7 @@ export function scriptHeader(program: Program, denoPath: string): string {
   if (!denoPath.startsWith("/")) {
     throw new Error(`Cannot write the script header: "${denoPath}" is not an absolute path`);
   }
-  const words = ["run", ...COMMON_FLAGS, ...program.permissions];
-  if (program.v8Flags.length > 0) words.push(`--v8-flags=${program.v8Flags.join(",")}`);
+  const words = denoArguments(program);
   // The runtime's command line asks its maker for updates; a compiled program's runtime does not have that.
   const deno = `deno=${shellWord(denoPath)}; export DENO_NO_UPDATE_CHECK=1; exec "\${FLEET_DENO:-$deno}"`;
   return `#!/bin/sh\n":" //; ${deno} ${words.map(shellWord).join(" ")} "$0" "$@"\n`;

@@ -11,31 +11,38 @@ import { architecture, binaryForm, detail, sha256Hex, version } from "./formats.
 import { ARTIFACT_MAX_BYTES, RELEASE_ARTIFACTS_MAX, RELEASE_PRIORITY_MAX } from "./limits.ts";
 import { parseOciReference } from "./oci_reference.ts";
 import { allowedGroups, targetSelector } from "./placement.ts";
-import { conditions, type StoredResource } from "./resource.ts";
+import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { described, withRules } from "./schema.ts";
 
 /** Decodes one artifact of a release. */
 export const releaseArtifact = object({
-  arch: architecture,
-  form: binaryForm,
-  url: artifactUrl,
-  sha256: sha256Hex,
-  maxBytes: integer(1, ARTIFACT_MAX_BYTES),
+  arch: described("The architecture that it runs on.", architecture),
+  form: described("The build type. A release never changes a device's build type.", binaryForm),
+  url: described("Where devices download it.", artifactUrl),
+  sha256: described("The digest that the download must have.", sha256Hex),
+  maxBytes: described("Devices abort a download that is larger than this.", integer(1, ARTIFACT_MAX_BYTES)),
 });
 /** One artifact of a release. */
 export type ReleaseArtifact = Decoded<typeof releaseArtifact>;
 
+const artifactList = withRules(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1), {
+  rule: "self.all(a, self.exists_one(b, a.arch == b.arch && a.form == b.form))",
+  message: "must not have two artifacts with the same arch and form",
+});
+
 /** Decodes a release's spec as written, without defaults or cross-field checks. */
 export const releaseSpecShape = object({
-  version,
-  artifacts: list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1),
-  /** Incremented by `fleetctl release retry`, which lets failed devices try again. Default 1. */
-  revision: optional(integer(1)),
-  /** While true, no new attempt is written. Default false. */
-  paused: optional(flag),
+  version: described("The agent version that the artifacts contain.", version),
+  artifacts: described("The agent binaries. 'fleetctl artifact inspect URL' prints these entries.", artifactList),
+  revision: described("Raise it to let failed devices try again.", optional(integer(1)), { default: 1 }),
+  paused: described("While true, no new upgrade starts.", optional(flag), { default: false }),
   allowedGroups,
   targetSelector,
-  /** The highest priority wins on a device; on a tie nothing is written. Default 0. */
-  priority: optional(integer(-RELEASE_PRIORITY_MAX, RELEASE_PRIORITY_MAX)),
+  priority: described(
+    "If several releases target a device, the highest priority wins. In a tie, none does.",
+    optional(integer(-RELEASE_PRIORITY_MAX, RELEASE_PRIORITY_MAX)),
+    { default: 0 },
+  ),
 });
 
 /** The spec of a release with its defaults filled in. */
@@ -56,26 +63,17 @@ export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecSh
 
 /** Decodes the status of a release: counts and one bounded error, never a list of devices. */
 export const agentReleaseStatus = object({
-  /** Devices for which this is the desired release. */
-  targets: integer(0),
-  /** Targets that run its version. */
-  current: integer(0),
-  /** Targets with a non-terminal attempt of it. */
-  upgrading: integer(0),
-  /** Targets where its identity failed before the switch. */
-  failed: integer(0),
-  /** Targets where it was started and rolled back. */
-  rolledBack: integer(0),
-  /** Targets that refuse every attempt until root repairs them. */
-  quarantined: integer(0),
-  /** Targets that fell silent during an attempt. */
-  lost: integer(0),
-  /** Targets without a matching artifact or capability. */
-  ineligible: integer(0),
-  /** Latest error of any target, with the device's id. */
-  lastError: optional(detail),
+  targets: described("Devices for which this is the desired release.", integer(0)),
+  current: described("Targets that run its version.", integer(0)),
+  upgrading: described("Targets with an upgrade in progress.", integer(0)),
+  failed: described("Targets where it failed before the agent was replaced.", integer(0)),
+  rolledBack: described("Targets where it was started and rolled back.", integer(0)),
+  quarantined: described("Targets that refuse every attempt until root repairs them.", integer(0)),
+  lost: described("Targets that fell silent during an attempt.", integer(0)),
+  ineligible: described("Targets without a matching artifact or capability.", integer(0)),
+  lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   conditions: optional(conditions),
-  observedGeneration: optional(integer(0)),
+  observedGeneration,
 });
 /** The status of a release. */
 export type AgentReleaseStatus = Decoded<typeof agentReleaseStatus>;

@@ -42,7 +42,8 @@ import {
   STATUS_TEXT_MAX_CHARS,
   TRANSITIONS_MAX,
 } from "./limits.ts";
-import { parseOciReference } from "./oci_reference.ts";
+import { OCI_REFERENCE_PATTERN, parseOciReference } from "./oci_reference.ts";
+import { withRules } from "./schema.ts";
 
 /** Schema version of the documents in this file. */
 export const AGENT_UPGRADE_SCHEMA = 1;
@@ -71,12 +72,19 @@ function urlProblem(value: string): string | undefined {
   return value.includes("#") ? "must not contain a fragment" : undefined;
 }
 
-/** Decodes an artifact URL: `https://…`, or an anonymous `oci://` reference with a tag or a digest. */
-export const artifactUrl: Decoder<string> = text({
+const urlText = text({
   what: "an https or oci URL without spaces",
   maxChars: ARTIFACT_URL_MAX_CHARS,
   pattern: /^[\u0021-\u007e]+$/,
   check: urlProblem,
+});
+/** Decodes an artifact URL: `https://…`, or an anonymous `oci://` reference with a tag or a digest. */
+export const artifactUrl: Decoder<string> = withRules(urlText, {
+  rule: "self.startsWith('oci://') || self.matches('^https://[^/?#@]+([/?][^#]*)?$')",
+  message: "must be an https or oci URL with a host, and without credentials or a fragment",
+}, {
+  rule: `!self.startsWith('oci://') || self.matches(r'${OCI_REFERENCE_PATTERN}')`,
+  message: "must name a host, a repository, and either a tag or a digest if it is an oci URL",
 });
 
 /** Decodes the artifact of an attempt. */

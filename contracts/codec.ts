@@ -3,12 +3,14 @@
  *
  * A decoder takes a parsed value and its path. It returns a typed value, or throws a {@link FleetError} with code
  * `E_DECODE` that names the field, the problem and the limit. Unknown members are ignored, so that an older reader
- * accepts a newer writer's document.
+ * accepts a newer writer's document. Every decoder also describes what it accepts: see `schema.ts`.
  *
  * @module
  */
+import { defined } from "./defined.ts";
 import { FleetError } from "./errors.ts";
 import { JSON_DEPTH_MAX } from "./limits.ts";
+import { type Schema, schemaOf, withSchema } from "./schema.ts";
 
 /** Turns a parsed JSON value into a `T`, or throws `E_DECODE` with the path of the field. */
 export type Decoder<T> = (value: unknown, path: string) => T;
@@ -30,8 +32,8 @@ export function structureOf(decoder: Decoder<unknown>): Structure | undefined {
   return STRUCTURE in decoder ? decoder[STRUCTURE] as Structure : undefined;
 }
 
-function structured<T>(decoder: Decoder<T>, structure: Structure | undefined): Decoder<T> {
-  return structure === undefined ? decoder : Object.assign(decoder, { [STRUCTURE]: structure });
+function structured<T>(decoder: Decoder<T>, structure: Structure | undefined, schema: Schema): Decoder<T> {
+  return Object.assign(withSchema(schema, decoder), { [STRUCTURE]: structure });
 }
 
 /**
@@ -41,7 +43,7 @@ function structured<T>(decoder: Decoder<T>, structure: Structure | undefined): D
  * @param refine Checks them against one another, or completes them
  */
 export function refined<T, U>(decoder: Decoder<T>, refine: (value: T, path: string) => U): Decoder<U> {
-  return structured((value, path) => refine(decoder(value, path), path), structureOf(decoder));
+  return structured((value, path) => refine(decoder(value, path), path), structureOf(decoder), schemaOf(decoder));
 }
 
 /**
@@ -113,7 +115,8 @@ export function accepts<T>(decoder: Decoder<T>, value: unknown): value is T {
  */
 export function text(format: StringFormat): Decoder<string> {
   const { what, maxChars, minChars = 1, pattern, check } = format;
-  return (value, path) => {
+  const limits = defined({ minLength: minChars, maxLength: maxChars, pattern: pattern?.source });
+  return withSchema({ type: "string", title: what, ...limits }, (value, path) => {
     if (typeof value !== "string") throw decodeError(path, `must be ${what}, not ${typeName(value)}`);
     if (value.length > maxChars) throw decodeError(path, `has ${value.length} characters, at most ${maxChars}`);
     if (value.length < minChars) throw decodeError(path, `must be ${what} of at least ${minChars} characters`);
@@ -123,7 +126,7 @@ export function text(format: StringFormat): Decoder<string> {
     const problem = check?.(value);
     if (problem !== undefined) throw decodeError(path, problem);
     return value;
-  };
+  });
 }
 
 /**
@@ -133,20 +136,20 @@ export function text(format: StringFormat): Decoder<string> {
  * @param max Largest value. Defaults to the largest safe integer
  */
 export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Decoder<number> {
-  return (value, path) => {
+  return withSchema({ type: "integer", format: "int64", minimum: min, maximum: max }, (value, path) => {
     if (typeof value !== "number" || !Number.isSafeInteger(value)) {
       throw decodeError(path, `must be an integer, not ${typeof value === "number" ? value : typeName(value)}`);
     }
     if (value < min || value > max) throw decodeError(path, `is ${value}, must be from ${min} to ${max}`);
     return value;
-  };
+  });
 }
 
 /** Decodes a boolean. */
-export const flag: Decoder<boolean> = (value: unknown, path: string): boolean => {
+export const flag: Decoder<boolean> = withSchema({ type: "boolean" }, (value: unknown, path: string): boolean => {
   if (typeof value !== "boolean") throw decodeError(path, `must be true or false, not ${typeName(value)}`);
   return value;
-};
+});
 
 /**
  * Decodes one of a closed list of strings or numbers.
@@ -154,7 +157,7 @@ export const flag: Decoder<boolean> = (value: unknown, path: string): boolean =>
  * @param values The list
  */
 export function oneOf<const T extends string | number>(values: readonly T[]): Decoder<T> {
-  return (value, path) => {
+  return withSchema({ type: typeof values[0] === "number" ? "integer" : "string", enum: values }, (value, path) => {
     const found = values.find((candidate) => candidate === value);
     if (found === undefined) {
       const shown = typeof value === "string" || typeof value === "number"
@@ -163,7 +166,7 @@ export function oneOf<const T extends string | number>(values: readonly T[]): De
       throw decodeError(path, `is ${shown}, must be one of ${values.join(", ")}`);
     }
     return found;
-  };
+  });
 }
 
 /**
@@ -175,7 +178,8 @@ export function oneOf<const T extends string | number>(values: readonly T[]): De
  */
 export function oneOfOr<const T extends string>(values: readonly T[], otherwise: NoInfer<T>): Decoder<T> {
   const known = oneOf(values);
-  return (value, path) => typeof value === "string" && !values.includes(value as T) ? otherwise : known(value, path);
+  const isNew = (value: unknown) => typeof value === "string" && !values.includes(value as T);
+  return withSchema({ type: "string" }, (value, path) => isNew(value) ? otherwise : known(value, path));
 }
 
 /**
@@ -192,7 +196,7 @@ export function list<T>(item: Decoder<T>, maxItems: number, minItems = 0): Decod
     if (value.length < minItems) throw decodeError(path, `has ${value.length} items, at least ${minItems}`);
     return value.map((entry, index) => item(entry, `${path}[${index}]`));
   };
-  return structured(decoder, { kind: "list", item });
+  return structured(decoder, { kind: "list", item }, { type: "array", minItems, maxItems, items: schemaOf(item) });
 }
 
 /** Path of a member whose name is known. */
@@ -230,7 +234,8 @@ export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number)
       return [key(name, at), item(entry, at)];
     }));
   };
-  return structured(decoder, { kind: "map", item });
+  const parts = { propertyNames: schemaOf(key), additionalProperties: schemaOf(item) };
+  return structured(decoder, { kind: "map", item }, { type: "object", maxProperties: maxItems, ...parts });
 }
 
 /** Marks the decoder of a member that may be absent. */
@@ -248,8 +253,7 @@ export interface OptionalDecoder<T> extends Decoder<T> {
  * @param decoder Decoder of the value when there is one
  */
 export function optional<T>(decoder: Decoder<T>): OptionalDecoder<T> {
-  const copy = structured((value: unknown, path: string) => decoder(value, path), structureOf(decoder));
-  return Object.assign(copy, { [OPTIONAL]: true as const });
+  return Object.assign(withSchema({}, decoder), { [OPTIONAL]: true as const });
 }
 
 /**
@@ -267,7 +271,8 @@ export function isOptional(decoder: Decoder<unknown>): boolean {
  * @param decoder Decoder of the value when it is not null
  */
 export function nullable<T>(decoder: Decoder<T>): Decoder<T | null> {
-  return structured((value, path) => value === null ? null : decoder(value, path), structureOf(decoder));
+  const schema: Schema = { ...schemaOf(decoder), nullable: true };
+  return structured((value, path) => value === null ? null : decoder(value, path), structureOf(decoder), schema);
 }
 
 /** Decoders of an object's members, by name. */
@@ -302,7 +307,9 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
     }
     return result as ObjectOf<S>;
   };
-  return structured(decoder, { kind: "object", members: shape });
+  const required = entries.filter(([, member]) => !isOptional(member)).map(([name]) => name);
+  const properties = Object.fromEntries(entries.map(([name, member]) => [name, schemaOf(member)]));
+  return structured(decoder, { kind: "object", members: shape }, { type: "object", required, properties });
 }
 
 /** Bounds of {@link parseJson}. */

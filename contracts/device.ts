@@ -31,6 +31,7 @@ import {
 } from "./formats.ts";
 import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
+import { described } from "./schema.ts";
 
 /** Schema version of the documents in this file. */
 export const DEVICE_SCHEMA = 1;
@@ -44,10 +45,8 @@ const capabilities = list(shortText, CAPABILITIES_MAX);
 
 /** Decodes an agent's support for deployments. */
 export const workloadSupport = object({
-  /** Whether Podman is enabled in its configuration. If not, the device runs no deployments. */
-  enabled: flag,
-  /** Newest schema version of a desired-state entry that it understands. */
-  schema: integer(1),
+  enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
+  schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
 });
 /** An agent's support for deployments. */
 export type WorkloadSupport = Decoded<typeof workloadSupport>;

@@ -4,7 +4,7 @@
  * @module
  */
 import { UPGRADE_PHASES } from "./agent_upgrade.ts";
-import { type Decoded, flag, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoded, flag, list, object, oneOf, optional } from "./codec.ts";
 import { workloadSupport } from "./device.ts";
 import { FAILURE_CLASSES } from "./errors.ts";
 import {
@@ -21,17 +21,19 @@ import {
 } from "./formats.ts";
 import { CAPABILITIES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
-import { conditions, type StoredResource } from "./resource.ts";
+import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { described } from "./schema.ts";
 
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
 /** Decodes the spec of a device. */
 export const deviceSpec = object({
-  /** Groups that authorize it. */
-  groups,
-  /** When `fleetctl device confirm` declared that only one machine has this id. */
-  confirmedAt: optional(instant),
+  groups: described("The groups that authorize the device. Nothing targets a device without groups.", groups),
+  confirmedAt: described(
+    "When 'fleetctl device confirm' declared that only one machine has this id.",
+    optional(instant),
+  ),
 });
 /** The spec of a device. */
 export type DeviceSpec = Decoded<typeof deviceSpec>;
@@ -43,60 +45,65 @@ export type Liveness = (typeof LIVENESS)[number];
 
 /** Decodes a device's current upgrade. */
 export const deviceUpgrade = object({
-  attemptId: optional(uuid),
-  releaseName: optional(resourceName),
-  releaseIdentity: optional(sha256Hex),
-  targetVersion: optional(version),
-  artifactSha256: optional(sha256Hex),
-  phase: oneOf(UPGRADE_PHASES),
-  reason: optional(reason),
-  failureClass: optional(oneOf(FAILURE_CLASSES)),
-  error: optional(detail),
-  startedAt: instant,
-  updatedAt: instant,
+  attemptId: described("Identifies the attempt in the device's logs.", optional(uuid)),
+  releaseName: described("The release that started it.", optional(resourceName)),
+  releaseIdentity: described("The digest of the release's version, artifact and revision.", optional(sha256Hex)),
+  targetVersion: described("The version to install.", optional(version)),
+  artifactSha256: described("The digest of the binary to install.", optional(sha256Hex)),
+  phase: described("How far it has come.", oneOf(UPGRADE_PHASES)),
+  reason: described("Why it is in this phase.", optional(reason)),
+  failureClass: described("What kind of failure it was.", optional(oneOf(FAILURE_CLASSES))),
+  error: described("What went wrong.", optional(detail)),
+  startedAt: described("When it started.", instant),
+  updatedAt: described("When it last changed.", instant),
 });
 /** A device's current upgrade. */
 export type DeviceUpgrade = Decoded<typeof deviceUpgrade>;
 
 /** Decodes the status of a device; it is written on transitions only. */
 export const deviceStatus = object({
-  agentVersion: optional(version),
-  form: optional(shortText),
-  arch: optional(architecture),
-  os: optional(object({ name: shortText, version: shortText, kernel: shortText })),
-  updaterVersion: optional(version),
-  capabilities: optional(list(shortText, CAPABILITIES_MAX)),
-  /** Copied from the device info. */
-  workloads: optional(workloadSupport),
-  /** SHA-256 of the binary that its agent runs. */
-  binarySha256: optional(sha256Hex),
-  /** The agent's startup step, unless it is `ready`. */
-  step: optional(oneOf(READINESS_STEPS)),
-  blocked: optional(detail),
-  liveness: oneOf(LIVENESS),
-  livenessSince: instant,
-  /** Earliest expiry among its credentials and certificates, from its last heartbeat. */
-  credentialsExpireAt: optional(instant),
-  upgrade: optional(deviceUpgrade),
-  /** Whether the device refuses every attempt until root repairs it. */
-  quarantined: flag,
-  /** The release that the device should run. */
-  desiredRelease: optional(resourceName),
-  /** The device's progress towards that release, or why there is none. */
-  desiredReason: optional(reason),
-  /** Releases tied for the highest priority, sorted by name. */
-  tiedReleases: optional(list(resourceName, TIED_RELEASES_MAX, 2)),
-  /** The most recently failed release identities, newest last. */
-  failedIdentities: list(sha256Hex, FAILED_IDENTITIES_MAX),
-  /**
-   * Identities that are not retried while a release still has them, newest last: the candidate identity of a binary
-   * that failed, or the release identity of a failed download.
-   */
-  notRetried: optional(list(sha256Hex, NOT_RETRIED_MAX)),
-  /** When two machines were first seen using this id. Cleared when a person confirms one. */
-  sharedIdSince: optional(instant),
+  agentVersion: described("The version of the running agent.", optional(version)),
+  form: described("The agent's build type: compiled, script or source.", optional(shortText)),
+  arch: described("The device's architecture.", optional(architecture)),
+  os: described(
+    "The operating system.",
+    optional(object({
+      name: described("The distribution.", shortText),
+      version: described("The distribution's version.", shortText),
+      kernel: described("The kernel release.", shortText),
+    })),
+  ),
+  updaterVersion: described("The version of the updater.", optional(version)),
+  capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
+  workloads: described("The agent's support for deployments.", optional(workloadSupport)),
+  binarySha256: described("SHA-256 of the binary that its agent runs.", optional(sha256Hex)),
+  step: described("The agent's startup step, unless it is 'ready'.", optional(oneOf(READINESS_STEPS))),
+  blocked: described("What is blocking that startup step.", optional(detail)),
+  liveness: described("Whether heartbeats are arriving.", oneOf(LIVENESS)),
+  livenessSince: described("When the liveness last changed.", instant),
+  credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
+  upgrade: described("The current or last agent upgrade.", optional(deviceUpgrade)),
+  quarantined: described("Whether the device refuses every attempt until root repairs it.", flag),
+  desiredRelease: described("The release that the device should run.", optional(resourceName)),
+  desiredReason: described("The device's progress towards its release, or why it has none.", optional(reason)),
+  tiedReleases: described(
+    "Releases tied for the highest priority, sorted by name.",
+    optional(list(resourceName, TIED_RELEASES_MAX, 2)),
+  ),
+  failedIdentities: described(
+    "The most recently failed release identities, newest last.",
+    list(sha256Hex, FAILED_IDENTITIES_MAX),
+  ),
+  notRetried: described(
+    "Identities of failed binaries and downloads, newest last. They are not retried while a release has them.",
+    optional(list(sha256Hex, NOT_RETRIED_MAX)),
+  ),
+  sharedIdSince: described(
+    "When two machines were first seen using this id. Cleared when a person confirms one.",
+    optional(instant),
+  ),
   conditions: optional(conditions),
-  observedGeneration: optional(integer(0)),
+  observedGeneration,
 });
 /** The status of a device. */
 export type DeviceStatus = Decoded<typeof deviceStatus>;

@@ -12,7 +12,8 @@ import { detail, deviceId, instant, reason, resourceName, uuid } from "./formats
 import { DEPLOYMENT_CONTAINERS_MAX } from "./limits.ts";
 import { allowedGroups, targetSelector } from "./placement.ts";
 import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
-import { conditions, type StoredResource } from "./resource.ts";
+import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { described } from "./schema.ts";
 
 /** Decodes the spec of a deployment. */
 export const fleetDeploymentSpec = object({ allowedGroups, targetSelector, podmanV0 });
@@ -21,18 +22,13 @@ export type FleetDeploymentSpec = Decoded<typeof fleetDeploymentSpec>;
 
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
 export const fleetDeploymentStatus = object({
-  /** Devices that it is placed on. */
-  targets: integer(0),
-  /** Targets that report `ready` for their desired generation. */
-  ready: integer(0),
-  /** Targets that report `failed` for that generation. */
-  failed: integer(0),
-  /** All other targets: in progress, or yet to report. */
-  pending: integer(0),
-  /** Latest error of any target, with the device's id. */
-  lastError: optional(detail),
+  targets: described("Devices that it is placed on.", integer(0)),
+  ready: described("Targets that report 'ready' for their desired generation.", integer(0)),
+  failed: described("Targets that report 'failed' for their desired generation.", integer(0)),
+  pending: described("All other targets: in progress, or yet to report.", integer(0)),
+  lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   conditions: optional(conditions),
-  observedGeneration: optional(integer(0)),
+  observedGeneration,
 });
 /** The status of a deployment. */
 export type FleetDeploymentStatus = Decoded<typeof fleetDeploymentStatus>;

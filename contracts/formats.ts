@@ -17,6 +17,7 @@ import {
   SHORT_TEXT_MAX_CHARS,
   VERSION_MAX_CHARS,
 } from "./limits.ts";
+import { withRules, withSchema } from "./schema.ts";
 
 /** Architectures that artifacts are built for, as `uname -m` names them. */
 export const ARCHITECTURES = ["x86_64", "aarch64"] as const;
@@ -66,8 +67,7 @@ export const sha256Hex: Decoder<string> = text({
   pattern: /^[0-9a-f]{64}$/,
 });
 
-/** Decodes an instant as RFC 3339 in UTC with milliseconds, the form of `Date.prototype.toISOString`. */
-export const instant: Decoder<string> = text({
+const instantText = text({
   what: "a UTC time such as 2026-01-31T12:00:00.000Z",
   maxChars: 24,
   pattern: /^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$/,
@@ -77,6 +77,8 @@ export const instant: Decoder<string> = text({
     return Number.isNaN(time.getTime()) || time.toISOString() !== value ? "is not a valid date and time" : undefined;
   },
 });
+/** Decodes an instant as RFC 3339 in UTC with milliseconds, the form of `Date.prototype.toISOString`. */
+export const instant: Decoder<string> = withSchema({ format: "date-time" }, instantText);
 
 /** Decodes a resource name: a lower-case DNS subdomain, as in Kubernetes. */
 export const resourceName: Decoder<string> = text({
@@ -110,7 +112,10 @@ const labelValue = text({
   pattern: /^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$/,
 });
 /** Decodes labels as in Kubernetes. */
-export const labels: Decoder<Record<string, string>> = map(labelKey, labelValue, LABELS_MAX);
+export const labels: Decoder<Record<string, string>> = withRules(map(labelKey, labelValue, LABELS_MAX), {
+  rule: `self.all(key, key.indexOf('/') <= ${RESOURCE_NAME_MAX_CHARS})`,
+  message: `must not have a key prefix longer than ${RESOURCE_NAME_MAX_CHARS} characters`,
+});
 
 /** Decodes a reason: PascalCase, as conditions and typed reasons use it. */
 export const reason: Decoder<string> = text({

@@ -5,6 +5,7 @@
  */
 import { type Decoder, text } from "./codec.ts";
 import { IMAGE_MAX_CHARS } from "./limits.ts";
+import { withRules, withSchema } from "./schema.ts";
 
 const HOST = "[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*(?::[0-9]{1,5})?";
 const COMPONENT = "[a-z0-9]+(?:(?:\\.|__?|-+)[a-z0-9]+)*";
@@ -13,11 +14,7 @@ const IMAGE_REGEXP = new RegExp(
 );
 const WHAT = "an image with its registry, such as registry.example/app:1.4";
 
-/**
- * Decodes a fully qualified image reference. It needs a registry (`localhost/` for local images), because devices have
- * no search list, and a tag or digest. If it has both, the digest wins.
- */
-export const image: Decoder<string> = text({
+const imageText = text({
   what: WHAT,
   maxChars: IMAGE_MAX_CHARS,
   check: (value) => {
@@ -28,6 +25,14 @@ export const image: Decoder<string> = text({
     return tag === undefined && digest === undefined ? "has neither a tag nor a digest" : undefined;
   },
 });
+/**
+ * Decodes a fully qualified image reference. It needs a registry (`localhost/` for local images), because devices have
+ * no search list, and a tag or digest. If it has both, the digest wins.
+ */
+export const image: Decoder<string> = withRules(withSchema({ pattern: IMAGE_REGEXP.source }, imageText), {
+  rule: "self.matches('^(localhost/|[^/]*[.:].*/)')",
+  message: "must name a registry",
+}, { rule: "self.matches(':[^/]*$')", message: "must have a tag or a digest" });
 
 /** Names the invalid part, if it can be identified. */
 function wrongPart(value: string): string {

@@ -29,7 +29,7 @@ export const OCI_ARCH_ANNOTATION = "fleet.nationtech.io/arch";
 export const OCI_FORM_ANNOTATION = "fleet.nationtech.io/form";
 
 /** Architectures as OCI names them. */
-const OCI_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
+export const OCI_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
 /** The variants that every device of an architecture runs. */
 const OCI_VARIANTS: Readonly<Record<Architecture, readonly string[]>> = { x86_64: ["v1"], aarch64: ["v8"] };
 

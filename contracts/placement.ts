@@ -4,23 +4,45 @@
  *
  * @module
  */
-import { type Decoded, decodeError, type Decoder, list, object, optional } from "./codec.ts";
+import { type Decoded, decodeError, type Decoder, list, object, optional, refined } from "./codec.ts";
 import { groupName, labels } from "./formats.ts";
 import { GROUPS_MAX } from "./limits.ts";
+import { described, schemaOf, withRules, withSchema } from "./schema.ts";
 
 const anything: Decoder<unknown> = (value) => value;
 
+/** Unless values are nullable, the API server drops a label written as `site:`, and the selector matches too much. */
+const selectedLabels = withRules(
+  withSchema({ additionalProperties: { ...schemaOf(labels).additionalProperties, nullable: true } }, labels),
+  { rule: "self.all(key, type(self[key]) == string)", message: "each label must have a value" },
+);
+
 /** Decodes a selector. `matchExpressions` is unsupported, and is kept only so that it can fail closed. */
-export const targetSelector = object({ matchLabels: optional(labels), matchExpressions: optional(anything) });
+export const targetSelector = described(
+  "Selects among the devices of allowedGroups; {} selects them all.",
+  object({
+    matchLabels: described("A device must have all of these labels.", optional(selectedLabels)),
+    // Unless it is nullable, the API server drops an empty `matchExpressions:`, and the selector fails open.
+    matchExpressions: described("Not supported: if present, even empty, no device matches.", optional(anything), {
+      nullable: true,
+      "x-kubernetes-preserve-unknown-fields": true,
+    }),
+  }),
+  { "x-kubernetes-map-type": "atomic" },
+);
 /** A selector. */
 export type TargetSelector = Decoded<typeof targetSelector>;
 
-/** Decodes `allowedGroups`, which requires at least one group. */
-export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] => {
-  const names = list(groupName, GROUPS_MAX, 1)(value, path);
+const distinctGroups = refined(list(groupName, GROUPS_MAX, 1), (names, path) => {
   if (new Set(names).size !== names.length) throw decodeError(path, "names a group twice");
   return names;
-};
+});
+/** Decodes `allowedGroups`, which requires at least one group. */
+export const allowedGroups: Decoder<string[]> = withRules(
+  described("Only devices in at least one of these groups are targeted.", distinctGroups),
+  // Not a Kubernetes set: server-side apply would merge two writers' groups, and authorize both.
+  { rule: "self.all(a, self.exists_one(b, a == b))", message: "must not name a group twice" },
+);
 
 /** The placement fields of a release, deployment or run. */
 export interface PlacementRule {

@@ -27,15 +27,19 @@ import {
   CONTAINER_MEMORY_MAX_MIB,
   CONTAINER_MEMORY_MIN_MIB,
   CONTAINER_NAME_MAX_CHARS,
+  CONTAINER_STOP_DEFAULT_S,
   CONTAINER_STOP_MAX_S,
   CONTAINER_USER_MAX_CHARS,
   DEPLOYMENT_CONTAINERS_MAX,
   ENVIRONMENT_MAX,
   ENVIRONMENT_NAME_MAX_CHARS,
   ENVIRONMENT_VALUE_MAX_CHARS,
+  HEALTH_INTERVAL_DEFAULT_S,
   HEALTH_INTERVAL_MAX_S,
+  HEALTH_RETRIES_DEFAULT,
   HEALTH_RETRIES_MAX,
   HEALTH_START_MAX_S,
+  HEALTH_TIMEOUT_DEFAULT_S,
   HEALTH_TIMEOUT_MAX_S,
   PORT_MAX,
   PORTS_MAX,
@@ -45,6 +49,7 @@ import {
   VOLUMES_MAX,
   WORKLOAD_MAX_BYTES,
 } from "./limits.ts";
+import { described, keyedBy, schemaOf, withRules } from "./schema.ts";
 
 export { image };
 
@@ -102,66 +107,91 @@ const volumeName = text({
   pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
 });
 
+const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
+
+const volumeShape = object({
+  type: described(
+    "'bind' mounts an existing path of the device; a 'named' volume is created on demand.",
+    oneOf(["bind", "named"]),
+  ),
+  source: described(
+    "The path on the device, or the volume's name.",
+    withRules(text({ what: "a path or a volume name", maxChars: VOLUME_PATH_MAX_CHARS }), NO_DOT_SEGMENTS),
+    { pattern: `${schemaOf(containerPath).pattern}|${schemaOf(volumeName).pattern}` },
+  ),
+  target: described("The path in the container.", withRules(containerPath, NO_DOT_SEGMENTS)),
+  readOnly: described("Whether to mount it read-only. Default false.", optional(flag)),
+});
+
 /** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
-export const volume = refined(
-  object({
-    type: oneOf(["bind", "named"]),
-    source: text({ what: "a path or a volume name", maxChars: VOLUME_PATH_MAX_CHARS }),
-    target: containerPath,
-    readOnly: optional(flag),
-  }),
-  (value, path) => {
+export const volume = withRules(
+  refined(volumeShape, (value, path) => {
     const decode = value.type === "bind" ? containerPath : volumeName;
     decode(value.source, path === "" ? "source" : `${path}.source`);
     return value;
+  }),
+  {
+    rule: "(self.type == 'bind') == self.source.startsWith('/')",
+    message: "source must be an absolute path for type bind, and a volume name for type named",
   },
 );
 
-const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9a-f.:]+$/i });
+const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });
 /** Normalized to lower case, the only spelling that older agents accept. */
-const hostIp: Decoder<string> = (value, path) => addressText(value, path).toLowerCase();
+const hostIp = refined(addressText, (address) => address.toLowerCase());
 
 /** Decodes one published port. */
 export const publishedPort = object({
-  containerPort: integer(1, PORT_MAX),
-  hostPort: integer(1, PORT_MAX),
-  /** Default `tcp`. */
-  protocol: optional(oneOf(["tcp", "udp", "sctp"])),
-  /** The device address to listen on. Defaults to all. */
-  hostIp: optional(hostIp),
+  containerPort: described("The port in the container.", integer(1, PORT_MAX)),
+  hostPort: described("The port on the device.", integer(1, PORT_MAX)),
+  protocol: described("The transport protocol. Default tcp.", optional(oneOf(["tcp", "udp", "sctp"]))),
+  hostIp: described("The device address to listen on. Defaults to all.", optional(hostIp)),
 });
 
 /** Decodes a container's resource limits. */
 const containerLimits = object({
-  /** The kernel kills a container that exceeds it. */
-  memoryMiB: optional(integer(CONTAINER_MEMORY_MIN_MIB, CONTAINER_MEMORY_MAX_MIB)),
-  /** In percent of one CPU. */
-  cpuPercent: optional(integer(1, CONTAINER_CPU_MAX_PERCENT)),
+  memoryMiB: described(
+    "Memory in MiB. The kernel kills a container that exceeds it.",
+    optional(integer(CONTAINER_MEMORY_MIN_MIB, CONTAINER_MEMORY_MAX_MIB)),
+  ),
+  cpuPercent: described("CPU time, in percent of one CPU.", optional(integer(1, CONTAINER_CPU_MAX_PERCENT))),
 });
 
 /** Decodes a health check: a command whose exit code shows whether the container works. */
 const healthCheck = object({
-  /** Program and arguments, run in the container. */
-  command: words,
-  /** Default {@link HEALTH_INTERVAL_DEFAULT_S}. */
-  intervalSeconds: optional(integer(1, HEALTH_INTERVAL_MAX_S)),
-  /** Default {@link HEALTH_TIMEOUT_DEFAULT_S}. */
-  timeoutSeconds: optional(integer(1, HEALTH_TIMEOUT_MAX_S)),
-  /** Failures in a row that make it unhealthy. Default {@link HEALTH_RETRIES_DEFAULT}. */
-  retries: optional(integer(1, HEALTH_RETRIES_MAX)),
-  /** Time after the start in which failures do not count. Default 0. */
-  startPeriodSeconds: optional(integer(0, HEALTH_START_MAX_S)),
+  command: described("Program and arguments, run in the container.", words),
+  intervalSeconds: described(
+    `Time between checks. Default ${HEALTH_INTERVAL_DEFAULT_S}.`,
+    optional(integer(1, HEALTH_INTERVAL_MAX_S)),
+  ),
+  timeoutSeconds: described(
+    `A check that takes longer fails. Default ${HEALTH_TIMEOUT_DEFAULT_S}.`,
+    optional(integer(1, HEALTH_TIMEOUT_MAX_S)),
+  ),
+  retries: described(
+    `Failures in a row that make it unhealthy. Default ${HEALTH_RETRIES_DEFAULT}.`,
+    optional(integer(1, HEALTH_RETRIES_MAX)),
+  ),
+  startPeriodSeconds: described(
+    "Time after the start in which failures do not count. Default 0.",
+    optional(integer(0, HEALTH_START_MAX_S)),
+  ),
 });
 
 /** Decodes a reference to a secret created on the device with `podman secret create`. */
 const usedSecret = object({
-  name: text({
-    what: "the name of a secret (letters, digits and . _ -)",
-    maxChars: SECRET_NAME_MAX_CHARS,
-    pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
-  }),
-  /** The environment variable that receives it. By default it is mounted at `/run/secrets/NAME`. */
-  env: optional(environmentName),
+  name: described(
+    "The secret's name in Podman.",
+    text({
+      what: "the name of a secret (letters, digits and . _ -)",
+      maxChars: SECRET_NAME_MAX_CHARS,
+      pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
+    }),
+  ),
+  env: described(
+    "The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'.",
+    optional(environmentName),
+  ),
 });
 
 const ownLabels = refined(labels, (value, path) => {
@@ -171,42 +201,57 @@ const ownLabels = refined(labels, (value, path) => {
   }
   return value;
 });
-
-const containerShape = object({
-  /** Unique within the deployment. The container is called `<deployment>.<name>` in Podman. */
-  name: containerName,
-  image,
-  /** Default `missing`. */
-  pullPolicy: optional(oneOf(PULL_POLICIES)),
-  /** Overrides the image's entrypoint. */
-  entrypoint: optional(words),
-  /** Overrides the image's command: the entrypoint's arguments, or the program if there is no entrypoint. */
-  command: optional(words),
-  env: optional(map(environmentName, environmentValue, ENVIRONMENT_MAX)),
-  ports: optional(list(publishedPort, PORTS_MAX)),
-  volumes: optional(list(volume, VOLUMES_MAX)),
-  /** `user`, `user:group`, or numbers. Defaults to the image's. */
-  user: optional(text({
-    what: "a user or user:group",
-    maxChars: CONTAINER_USER_MAX_CHARS,
-    pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
-  })),
-  /** Defaults to `private`, unless Podman is configured otherwise on the device. */
-  networkMode: optional(oneOf(NETWORK_MODES)),
-  /** Default `always`, the only policy that restarts a container after a reboot without the agent. */
-  restartPolicy: optional(oneOf(RESTART_POLICIES)),
-  /** Time from SIGTERM to SIGKILL, in s. Default {@link CONTAINER_STOP_DEFAULT_S}. */
-  stopTimeoutSeconds: optional(integer(0, CONTAINER_STOP_MAX_S)),
-  labels: optional(ownLabels),
-  // The remaining members require desired-state entry schema 2 (`fleet_deployment.ts`).
-  limits: optional(containerLimits),
-  /** The container is `ready` once this succeeds. Default none, even if the image defines one. */
-  healthCheck: optional(healthCheck),
-  secrets: optional(list(usedSecret, SECRETS_MAX)),
+const containerLabels = withRules(ownLabels, {
+  rule: `self.all(key, !key.startsWith('${OWN_LABEL_PREFIX}'))`,
+  message: `must not have a key that begins with ${OWN_LABEL_PREFIX}`,
 });
 
-/** Decodes one container of a deployment. */
-export const workloadContainer = refined(containerShape, (container, path) => {
+const containerShape = object({
+  name: described("Unique within the deployment. Podman calls the container DEPLOYMENT.NAME.", containerName),
+  image: described("The image to run.", image),
+  pullPolicy: described("When to pull the image. Default 'missing'.", optional(oneOf(PULL_POLICIES))),
+  entrypoint: described("Overrides the image's entrypoint.", optional(words)),
+  command: described(
+    "Overrides the image's command: the entrypoint's arguments, or the program if there is no entrypoint.",
+    optional(words),
+  ),
+  env: described("Environment variables.", optional(map(environmentName, environmentValue, ENVIRONMENT_MAX))),
+  ports: described("Ports to publish on the device.", optional(list(publishedPort, PORTS_MAX))),
+  volumes: described("What to mount, each at its own target.", optional(list(volume, VOLUMES_MAX)), keyedBy("target")),
+  user: described(
+    "The user to run as, by name or number. Defaults to the image's.",
+    optional(text({
+      what: "a user or user:group",
+      maxChars: CONTAINER_USER_MAX_CHARS,
+      pattern: /^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$/,
+    })),
+  ),
+  networkMode: described(
+    "The container's network. Default 'private', unless Podman is configured otherwise on the device.",
+    optional(oneOf(NETWORK_MODES)),
+  ),
+  restartPolicy: described(
+    "When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.",
+    optional(oneOf(RESTART_POLICIES)),
+  ),
+  stopTimeoutSeconds: described(
+    `Time from SIGTERM to SIGKILL, in s. Default ${CONTAINER_STOP_DEFAULT_S}.`,
+    optional(integer(0, CONTAINER_STOP_MAX_S)),
+  ),
+  labels: described("Labels of the container in Podman.", optional(containerLabels)),
+  // The remaining members require desired-state entry schema 2 (`fleet_deployment.ts`).
+  limits: described("Resource limits. Default none.", optional(containerLimits)),
+  healthCheck: described(
+    "The container is 'ready' once this succeeds. Default none, even if the image defines one.",
+    optional(healthCheck),
+  ),
+  secrets: described(
+    "Secrets created on the device with 'podman secret create'.",
+    optional(list(usedSecret, SECRETS_MAX)),
+  ),
+});
+
+const checkedContainer = refined(containerShape, (container, path) => {
   const at = (name: string) => path === "" ? name : `${path}.${name}`;
   const { env = {}, networkMode, ports = [], secrets = [], volumes = [] } = container;
   if (ports.length > 0 && (networkMode === "host" || networkMode === "none")) {
@@ -223,6 +268,15 @@ export const workloadContainer = refined(containerShape, (container, path) => {
   }
   return container;
 });
+/** Decodes one container of a deployment. */
+export const workloadContainer = withRules(checkedContainer, {
+  rule:
+    "!has(self.ports) || size(self.ports) == 0 || !has(self.networkMode) || !(self.networkMode in ['host', 'none'])",
+  message: "ports cannot be published with networkMode host or none",
+}, {
+  rule: "!has(self.secrets) || !has(self.env) || self.secrets.all(s, !has(s.env) || !(s.env in self.env))",
+  message: "secrets must not set a variable that env sets",
+});
 /** One container of a deployment. */
 export type WorkloadContainer = Decoded<typeof workloadContainer>;
 
@@ -232,8 +286,13 @@ function firstRepeated(items: readonly string[]): number | undefined {
   return index < 0 ? undefined : index;
 }
 
+const containers = withRules(list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1), {
+  rule: "self.all(a, self.exists_one(b, a.name == b.name))",
+  message: "must not have two containers with the same name",
+});
+
 const workload = refined(
-  object({ containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1) }),
+  object({ containers: described("The containers that each target runs.", containers) }),
   (value, path) => {
     const at = path === "" ? "containers" : `${path}.containers`;
     const named = firstRepeated(value.containers.map(({ name }) => name));
@@ -250,6 +309,9 @@ const workload = refined(
   },
 );
 /** Decodes the workload of a deployment, which fits a desired-state entry. */
-export const podmanV0 = boundedJson(workload, WORKLOAD_MAX_BYTES);
+export const podmanV0 = described(
+  `The workload, run by Podman. At most ${WORKLOAD_MAX_BYTES} bytes as JSON.`,
+  boundedJson(workload, WORKLOAD_MAX_BYTES),
+);
 /** The workload of a deployment. */
 export type PodmanV0 = Decoded<typeof podmanV0>;

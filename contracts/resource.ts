@@ -7,6 +7,7 @@
 import { type Decoded, type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
 import { detail, instant, labels, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { CONDITIONS_MAX } from "./limits.ts";
+import { described, keyedBy } from "./schema.ts";
 
 /** The API group and version. */
 export const API_VERSION = "fleet.nationtech.io/v1alpha1";
@@ -18,32 +19,36 @@ export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
 /** Decodes the metadata of a stored resource. */
 export const storedMetadata = object({
-  name: resourceName,
-  labels: optional(labels),
-  /** Assigned by the store, never reused. */
-  uid: uuid,
-  /** Opaque: compare for equality only. */
-  resourceVersion: shortText,
-  /** Increases with every change of the spec. */
-  generation: integer(1),
-  creationTimestamp: instant,
+  name: described("Unique among the resources of its kind.", resourceName),
+  labels: described("Keys and values that selectors match.", optional(labels)),
+  uid: described("Assigned by the store, never reused.", uuid),
+  resourceVersion: described("Opaque: compare for equality only.", shortText),
+  generation: described("Increases with every change of the spec.", integer(1)),
+  creationTimestamp: described("When the resource was created. Set by the store.", instant),
 });
 /** Metadata of a stored resource. */
 export type StoredMetadata = Decoded<typeof storedMetadata>;
 
+/** Decodes the generation that a status or condition is about. */
+export const observedGeneration = described("The metadata.generation that this is based on.", optional(integer(0)));
+
 /** Decodes one condition. */
 export const condition = object({
-  type: reason,
-  status: oneOf(["True", "False", "Unknown"]),
-  reason,
-  message: detail,
-  lastTransitionTime: instant,
-  observedGeneration: optional(integer(0)),
+  type: described("What the condition is about, such as Ready.", reason),
+  status: described("Whether it holds.", oneOf(["True", "False", "Unknown"])),
+  reason: described("Why, as one word for scripts.", reason),
+  message: described("Why, for people.", detail),
+  lastTransitionTime: described("When the status last changed.", instant),
+  observedGeneration,
 });
 /** One condition. */
 export type Condition = Decoded<typeof condition>;
 /** Decodes a list of conditions. */
-export const conditions: Decoder<Condition[]> = list(condition, CONDITIONS_MAX);
+export const conditions: Decoder<Condition[]> = described(
+  "What the operator has observed, one entry per type.",
+  list(condition, CONDITIONS_MAX),
+  keyedBy("type"),
+);
 
 /** A resource as the store returns it. */
 export interface StoredResource<K extends ResourceKind, Spec, Status> {

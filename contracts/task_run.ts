@@ -16,7 +16,8 @@ import {
   TASK_PLAN_CHUNKS_MAX,
 } from "./limits.ts";
 import { allowedGroups, targetSelector } from "./placement.ts";
-import { conditions, type StoredResource } from "./resource.ts";
+import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { described } from "./schema.ts";
 
 /** The label that makes a device a canary in every run that targets it. */
 export const CANARY_LABEL = "canary";
@@ -24,8 +25,8 @@ export const CANARY_LABEL = "canary";
 export const CANARY_VALUE = "true";
 
 /**
- * The immutability rule. The CRD applies it as CEL to the whole object, so that members can be neither added nor
- * removed. The embedded store enforces the same.
+ * The immutability rule. It covers the whole spec, so that members can be neither added nor removed. The CRD and the
+ * embedded store both enforce it.
  */
 export const TASK_RUN_IMMUTABLE = {
   rule: "self.spec == oldSelf.spec",
@@ -54,9 +55,16 @@ export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
 export const taskRunSpec = object({
   allowedGroups,
   targetSelector,
-  /** From the creation of the run to the time by which every device must have succeeded, in s. */
-  deadlineSeconds: integer(TASK_DEADLINE_MIN_S, TASK_DEADLINE_MAX_S),
-  systemUpgradeV1: emptyPolicy,
+  deadlineSeconds: described(
+    "Every device must succeed within this many seconds of the run's creation.",
+    integer(TASK_DEADLINE_MIN_S, TASK_DEADLINE_MAX_S),
+  ),
+  systemUpgradeV1: described(
+    "Upgrades all apt packages, and reboots if needed. Always {}: the policy is built into the updater.",
+    emptyPolicy,
+    // Unless they are preserved, the API server drops members before it counts them.
+    { type: "object", maxProperties: 0, "x-kubernetes-preserve-unknown-fields": true },
+  ),
 });
 /** The spec of a run. */
 export type TaskRunSpec = Decoded<typeof taskRunSpec>;
@@ -101,28 +109,20 @@ export function isTerminalRun(phase: TaskRunPhase): boolean {
 
 /** Decodes the status of a run: counts and one bounded error, never a list of devices. */
 export const taskRunStatus = object({
-  phase: oneOf(TASK_RUN_PHASES),
-  reason: optional(oneOf(TASK_RUN_REASONS)),
-  /** Devices of the frozen plan, canaries included. */
-  targets: integer(0),
-  canaries: integer(0),
-  /** Targets that were given an intent. */
-  released: integer(0),
-  /** Targets that succeeded, and sent a heartbeat before the deadline. */
-  succeeded: integer(0),
-  /** Targets that failed. After a timeout this includes late and missing ones. */
-  failed: integer(0),
-  /** Matching devices that were left out; see {@link LEFT_OUT_REASONS}. */
-  incapable: integer(0),
-  /** When the plan was frozen. */
-  startedAt: optional(instant),
-  /** The deadline. */
-  expiresAt: optional(instant),
-  completedAt: optional(instant),
-  /** Latest error, with the device's id if it concerns one. */
-  lastError: optional(detail),
+  phase: described("How far the run has come. Complete and Failed are final.", oneOf(TASK_RUN_PHASES)),
+  reason: described("Why it is in this phase.", optional(oneOf(TASK_RUN_REASONS))),
+  targets: described("Devices of the frozen plan, canaries included.", integer(0)),
+  canaries: described("Targets that go first.", integer(0)),
+  released: described("Targets that were told to start.", integer(0)),
+  succeeded: described("Targets that succeeded, and sent a heartbeat before the deadline.", integer(0)),
+  failed: described("Targets that failed. After a timeout this includes late and missing ones.", integer(0)),
+  incapable: described("Matching devices that were left out, for example for an old updater.", integer(0)),
+  startedAt: described("When the plan was frozen.", optional(instant)),
+  expiresAt: described("The deadline.", optional(instant)),
+  completedAt: described("When the run ended.", optional(instant)),
+  lastError: described("Latest error, with the device's id if it concerns one.", optional(detail)),
   conditions: optional(conditions),
-  observedGeneration: optional(integer(0)),
+  observedGeneration,
 });
 /** The status of a run. */
 export type TaskRunStatus = Decoded<typeof taskRunStatus>;

@@ -16,6 +16,7 @@ import { addDelete } from "./commands/delete.ts";
 import { addDeployment } from "./commands/deployment.ts";
 import { addDescribe } from "./commands/describe.ts";
 import { addDevice } from "./commands/device.ts";
+import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
 import { addRelease } from "./commands/release.ts";
 import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
@@ -30,6 +31,7 @@ const COMMANDS = [
   addGet,
   addDescribe,
   addWatch,
+  addExplain,
   addApply,
   addDelete,
   addDevice,

@@ -115,7 +115,7 @@ export function namedTargetOf(command: Command, first: string, rest: readonly st
   return target;
 }
 
-function kindOf(command: Command, text: string): ResourceKind {
+export function kindOf(command: Command, text: string): ResourceKind {
   const [word = ""] = text.split("/");
   const kind = RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(word.toLowerCase()));
   if (kind !== undefined) return kind;

@@ -1,0 +1,341 @@
+# Generated from contracts/ by ./dev crds. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: agentreleases.fleet.nationtech.io
+  labels:
+    fleet.nationtech.io/protected: "true"
+spec:
+  group: fleet.nationtech.io
+  scope: Namespaced
+  names:
+    kind: AgentRelease
+    singular: agentrelease
+    plural: agentreleases
+    shortNames:
+      - frel
+    categories:
+      - fleet
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - name: Version
+          type: string
+          jsonPath: .spec.version
+        - name: Rev
+          type: integer
+          jsonPath: .spec.revision
+        - name: Priority
+          type: integer
+          jsonPath: .spec.priority
+        - name: State
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Progressing")].reason
+        - name: Current
+          type: integer
+          jsonPath: .status.current
+        - name: Targets
+          type: integer
+          jsonPath: .status.targets
+        - name: Upgrading
+          type: integer
+          jsonPath: .status.upgrading
+        - name: Problems
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Degraded")].reason
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Failed
+          type: integer
+          jsonPath: .status.failed
+          priority: 1
+        - name: Rolled back
+          type: integer
+          jsonPath: .status.rolledBack
+          priority: 1
+        - name: Last error
+          type: string
+          jsonPath: .status.lastError
+          priority: 1
+      schema:
+        openAPIV3Schema:
+          description: An agent version, and the devices that should run it.
+          type: object
+          required:
+            - spec
+          properties:
+            apiVersion:
+              type: string
+            kind:
+              type: string
+            metadata:
+              type: object
+              properties:
+                name:
+                  type: string
+                  maxLength: 253
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+            spec:
+              description: The desired state.
+              type: object
+              required:
+                - version
+                - artifacts
+                - allowedGroups
+                - targetSelector
+              properties:
+                version:
+                  description: The agent version that the artifacts contain. A semantic version such as 1.4.0, up to 64 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                artifacts:
+                  description: The agent binaries. 'fleetctl artifact inspect URL' prints these entries. 1 to 16 items. Must not have two
+                    artifacts with the same arch and form.
+                  type: array
+                  minItems: 1
+                  maxItems: 16
+                  x-kubernetes-validations:
+                    - rule: self.all(a, self.exists_one(b, a.arch == b.arch && a.form == b.form))
+                      message: must not have two artifacts with the same arch and form
+                  items:
+                    type: object
+                    required:
+                      - arch
+                      - form
+                      - url
+                      - sha256
+                      - maxBytes
+                    properties:
+                      arch:
+                        description: The architecture that it runs on.
+                        type: string
+                        enum:
+                          - x86_64
+                          - aarch64
+                      form:
+                        description: The build type. A release never changes a device's build type.
+                        type: string
+                        enum:
+                          - compiled
+                          - script
+                      url:
+                        description: Where devices download it. An https or oci URL without spaces, up to 2048 characters. Must be an https or
+                          oci URL with a host, and without credentials or a fragment. Must name a host, a repository,
+                          and either a tag or a digest if it is an oci URL.
+                        type: string
+                        minLength: 1
+                        maxLength: 2048
+                        pattern: ^[\x{0021}-\x{007e}]+$
+                        x-kubernetes-validations:
+                          - rule: self.startsWith('oci://') || self.matches('^https://[^/?#@]+([/?][^#]*)?$')
+                            message: must be an https or oci URL with a host, and without credentials or a fragment
+                          - rule: "!self.startsWith('oci://') ||
+                              self.matches(r'^oci://(?i:(?:\\[[0-9a-f:.]{2,45}\\]|(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9]\
+                              )?)(?:\\.[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?)*)(?::\\d{1,5})?)/[a-z0-9]+(?:(?:\\.|__?|-+\
+                              )[a-z0-9]+)*(?:\\/[a-z0-9]+(?:(?:\\.|__?|-+)[a-z0-9]+)*)*(?::\\w[\\w.-]*|@sha256:[0-9a-f]\
+                              {64})$')"
+                            message: must name a host, a repository, and either a tag or a digest if it is an oci URL
+                      sha256:
+                        description: The digest that the download must have. A SHA-256 in lower-case hexadecimal, up to 64 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^[0-9a-f]{64}$
+                      maxBytes:
+                        description: Devices abort a download that is larger than this. From 1 to 104857600.
+                        type: integer
+                        format: int64
+                        minimum: 1
+                        maximum: 104857600
+                revision:
+                  description: Raise it to let failed devices try again. At least 1. Default 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
+                  default: 1
+                paused:
+                  description: While true, no new upgrade starts. Default false.
+                  type: boolean
+                  default: false
+                allowedGroups:
+                  description: "Only devices in at least one of these groups are targeted. 1 to 64 items. Each item: a group name
+                    (letters, digits and . _ : / -), up to 128 characters. Must not name a group twice."
+                  type: array
+                  minItems: 1
+                  maxItems: 64
+                  x-kubernetes-validations:
+                    - rule: self.all(a, self.exists_one(b, a == b))
+                      message: must not name a group twice
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 128
+                    pattern: ^[A-Za-z0-9](?:[A-Za-z0-9._:/-]*[A-Za-z0-9])?$
+                targetSelector:
+                  description: Selects among the devices of allowedGroups; {} selects them all.
+                  type: object
+                  x-kubernetes-map-type: atomic
+                  properties:
+                    matchLabels:
+                      description: "A device must have all of these labels. Up to 64 entries. Each key: a label key such as site or
+                        example.com/site, up to 317 characters. Each value: a label value (letters, digits and inner . _
+                        -), up to 63 characters. Must not have a key prefix longer than 253 characters. Each label must
+                        have a value."
+                      type: object
+                      maxProperties: 64
+                      x-kubernetes-validations:
+                        - rule: self.all(key, size(key) <= 317 &&
+                            key.matches(r'^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$'))
+                          message: each key must be a label key such as site or example.com/site, of at most 317 characters
+                        - rule: self.all(key, key.indexOf('/') <= 253)
+                          message: must not have a key prefix longer than 253 characters
+                        - rule: self.all(key, type(self[key]) == string)
+                          message: each label must have a value
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                        pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
+                        nullable: true
+                    matchExpressions:
+                      description: "Not supported: if present, even empty, no device matches."
+                      nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
+                priority:
+                  description: If several releases target a device, the highest priority wins. In a tie, none does. From -1000000 to
+                    1000000. Default 0.
+                  type: integer
+                  format: int64
+                  minimum: -1000000
+                  maximum: 1000000
+                  default: 0
+            status:
+              description: The observed state. Only the operator writes it.
+              type: object
+              required:
+                - targets
+                - current
+                - upgrading
+                - failed
+                - rolledBack
+                - quarantined
+                - lost
+                - ineligible
+              properties:
+                targets:
+                  description: Devices for which this is the desired release.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                current:
+                  description: Targets that run its version.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                upgrading:
+                  description: Targets with an upgrade in progress.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                failed:
+                  description: Targets where it failed before the agent was replaced.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                rolledBack:
+                  description: Targets where it was started and rolled back.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                quarantined:
+                  description: Targets that refuse every attempt until root repairs them.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                lost:
+                  description: Targets that fell silent during an attempt.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                ineligible:
+                  description: Targets without a matching artifact or capability.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                lastError:
+                  description: Latest error of any target, with the device's id. Text, up to 1024 characters.
+                  type: string
+                  maxLength: 1024
+                conditions:
+                  description: What the operator has observed, one entry per type. Up to 16 items.
+                  type: array
+                  maxItems: 16
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - type
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - status
+                      - reason
+                      - message
+                      - lastTransitionTime
+                    properties:
+                      type:
+                        description: What the condition is about, such as Ready. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      status:
+                        description: Whether it holds.
+                        type: string
+                        enum:
+                          - "True"
+                          - "False"
+                          - Unknown
+                      reason:
+                        description: Why, as one word for scripts. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      message:
+                        description: Why, for people. Text, up to 1024 characters.
+                        type: string
+                        maxLength: 1024
+                      lastTransitionTime:
+                        description: When the status last changed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      observedGeneration:
+                        description: The metadata.generation that this is based on.
+                        type: integer
+                        format: int64
+                        minimum: 0
+                        maximum: 9007199254740991
+                observedGeneration:
+                  description: The metadata.generation that this is based on.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991

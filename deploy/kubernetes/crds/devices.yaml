@@ -1,0 +1,421 @@
+# Generated from contracts/ by ./dev crds. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: devices.fleet.nationtech.io
+  labels:
+    fleet.nationtech.io/protected: "true"
+spec:
+  group: fleet.nationtech.io
+  scope: Namespaced
+  names:
+    kind: Device
+    singular: device
+    plural: devices
+    shortNames:
+      - fdev
+    categories:
+      - fleet
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - name: Liveness
+          type: string
+          jsonPath: .status.liveness
+        - name: Agent
+          type: string
+          jsonPath: .status.agentVersion
+        - name: Release
+          type: string
+          jsonPath: .status.desiredRelease
+        - name: State
+          type: string
+          jsonPath: .status.desiredReason
+        - name: Groups
+          type: string
+          jsonPath: .spec.groups
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Upgrade
+          type: string
+          jsonPath: .status.upgrade.phase
+          priority: 1
+        - name: Reason
+          type: string
+          jsonPath: .status.upgrade.reason
+          priority: 1
+        - name: Arch
+          type: string
+          jsonPath: .status.arch
+          priority: 1
+      schema:
+        openAPIV3Schema:
+          description: One machine; it appears when its agent first reports.
+          type: object
+          properties:
+            apiVersion:
+              type: string
+            kind:
+              type: string
+            metadata:
+              type: object
+              properties:
+                name:
+                  type: string
+                  maxLength: 63
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+            spec:
+              description: The desired state.
+              type: object
+              required:
+                - groups
+              properties:
+                groups:
+                  description: "The groups that authorize the device. Nothing targets a device without groups. Up to 64 items. Each item:
+                    a group name (letters, digits and . _ : / -), up to 128 characters."
+                  type: array
+                  maxItems: 64
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 128
+                    pattern: ^[A-Za-z0-9](?:[A-Za-z0-9._:/-]*[A-Za-z0-9])?$
+                confirmedAt:
+                  description: When 'fleetctl device confirm' declared that only one machine has this id. A UTC time such as
+                    2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
+            status:
+              description: The observed state. Only the operator writes it.
+              type: object
+              required:
+                - liveness
+                - livenessSince
+                - quarantined
+                - failedIdentities
+              properties:
+                agentVersion:
+                  description: The version of the running agent. A semantic version such as 1.4.0, up to 64 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                form:
+                  description: "The agent's build type: compiled, script or source. One line of text, up to 128 characters."
+                  type: string
+                  maxLength: 128
+                  pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                arch:
+                  description: The device's architecture.
+                  type: string
+                  enum:
+                    - x86_64
+                    - aarch64
+                os:
+                  description: The operating system.
+                  type: object
+                  required:
+                    - name
+                    - version
+                    - kernel
+                  properties:
+                    name:
+                      description: The distribution. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    version:
+                      description: The distribution's version. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    kernel:
+                      description: The kernel release. One line of text, up to 128 characters.
+                      type: string
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                updaterVersion:
+                  description: The version of the updater. A semantic version such as 1.4.0, up to 64 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                capabilities:
+                  description: "What the updater supports. Up to 32 items. Each item: one line of text, up to 128 characters."
+                  type: array
+                  maxItems: 32
+                  items:
+                    type: string
+                    maxLength: 128
+                    pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                workloads:
+                  description: The agent's support for deployments.
+                  type: object
+                  required:
+                    - enabled
+                    - schema
+                  properties:
+                    enabled:
+                      description: Whether Podman is enabled. If not, the device runs no deployments.
+                      type: boolean
+                    schema:
+                      description: The newest version of desired-state entries that the agent understands. At least 1.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 9007199254740991
+                binarySha256:
+                  description: SHA-256 of the binary that its agent runs. A SHA-256 in lower-case hexadecimal, up to 64 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 64
+                  pattern: ^[0-9a-f]{64}$
+                step:
+                  description: The agent's startup step, unless it is 'ready'.
+                  type: string
+                  enum:
+                    - lock
+                    - config
+                    - podman
+                    - clock
+                    - dns
+                    - network
+                    - tls
+                    - nats
+                    - buckets
+                    - device-info
+                    - updater
+                    - version
+                    - snapshot
+                    - status
+                    - ready
+                blocked:
+                  description: What is blocking that startup step. Text, up to 1024 characters.
+                  type: string
+                  maxLength: 1024
+                liveness:
+                  description: Whether heartbeats are arriving.
+                  type: string
+                  enum:
+                    - Online
+                    - Stale
+                    - Lost
+                    - Unknown
+                livenessSince:
+                  description: When the liveness last changed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
+                credentialsExpireAt:
+                  description: When the first of its credentials and certificates expires. A UTC time such as 2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
+                upgrade:
+                  description: The current or last agent upgrade.
+                  type: object
+                  required:
+                    - phase
+                    - startedAt
+                    - updatedAt
+                  properties:
+                    attemptId:
+                      description: Identifies the attempt in the device's logs. A lower-case UUID, up to 36 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 36
+                      pattern: ^[0-9a-f]{8}-[0-9a-f]{4}-[1-8][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$
+                    releaseName:
+                      description: The release that started it. A resource name (lower-case letters, digits, inner hyphens and dots), up to
+                        253 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                    releaseIdentity:
+                      description: The digest of the release's version, artifact and revision. A SHA-256 in lower-case hexadecimal, up to 64
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[0-9a-f]{64}$
+                    targetVersion:
+                      description: The version to install. A semantic version such as 1.4.0, up to 64 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                    artifactSha256:
+                      description: The digest of the binary to install. A SHA-256 in lower-case hexadecimal, up to 64 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[0-9a-f]{64}$
+                    phase:
+                      description: How far it has come.
+                      type: string
+                      enum:
+                        - preparing
+                        - stopping
+                        - starting
+                        - complete
+                        - rolling-back
+                        - failed
+                        - rollback-failed
+                    reason:
+                      description: Why it is in this phase. A PascalCase reason, up to 128 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[A-Z][A-Za-z0-9]*$
+                    failureClass:
+                      description: What kind of failure it was.
+                      type: string
+                      enum:
+                        - version
+                        - environment
+                        - policy
+                        - internal
+                    error:
+                      description: What went wrong. Text, up to 1024 characters.
+                      type: string
+                      maxLength: 1024
+                    startedAt:
+                      description: When it started. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    updatedAt:
+                      description: When it last changed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                quarantined:
+                  description: Whether the device refuses every attempt until root repairs it.
+                  type: boolean
+                desiredRelease:
+                  description: The release that the device should run. A resource name (lower-case letters, digits, inner hyphens and
+                    dots), up to 253 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                desiredReason:
+                  description: The device's progress towards its release, or why it has none. A PascalCase reason, up to 128 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                  pattern: ^[A-Z][A-Za-z0-9]*$
+                tiedReleases:
+                  description: "Releases tied for the highest priority, sorted by name. 2 to 8 items. Each item: a resource name
+                    (lower-case letters, digits, inner hyphens and dots), up to 253 characters."
+                  type: array
+                  minItems: 2
+                  maxItems: 8
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 253
+                    pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                failedIdentities:
+                  description: "The most recently failed release identities, newest last. Up to 8 items. Each item: a SHA-256 in
+                    lower-case hexadecimal, up to 64 characters."
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 64
+                    pattern: ^[0-9a-f]{64}$
+                notRetried:
+                  description: "Identities of failed binaries and downloads, newest last. They are not retried while a release has them.
+                    Up to 64 items. Each item: a SHA-256 in lower-case hexadecimal, up to 64 characters."
+                  type: array
+                  maxItems: 64
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 64
+                    pattern: ^[0-9a-f]{64}$
+                sharedIdSince:
+                  description: When two machines were first seen using this id. Cleared when a person confirms one. A UTC time such as
+                    2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
+                conditions:
+                  description: What the operator has observed, one entry per type. Up to 16 items.
+                  type: array
+                  maxItems: 16
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - type
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - status
+                      - reason
+                      - message
+                      - lastTransitionTime
+                    properties:
+                      type:
+                        description: What the condition is about, such as Ready. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      status:
+                        description: Whether it holds.
+                        type: string
+                        enum:
+                          - "True"
+                          - "False"
+                          - Unknown
+                      reason:
+                        description: Why, as one word for scripts. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      message:
+                        description: Why, for people. Text, up to 1024 characters.
+                        type: string
+                        maxLength: 1024
+                      lastTransitionTime:
+                        description: When the status last changed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      observedGeneration:
+                        description: The metadata.generation that this is based on.
+                        type: integer
+                        format: int64
+                        minimum: 0
+                        maximum: 9007199254740991
+                observedGeneration:
+                  description: The metadata.generation that this is based on.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991

@@ -1,0 +1,504 @@
+# Generated from contracts/ by ./dev crds. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: fleetdeployments.fleet.nationtech.io
+  labels:
+    fleet.nationtech.io/protected: "true"
+spec:
+  group: fleet.nationtech.io
+  scope: Namespaced
+  names:
+    kind: FleetDeployment
+    singular: fleetdeployment
+    plural: fleetdeployments
+    shortNames:
+      - fdeploy
+    categories:
+      - fleet
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - name: Gen
+          type: integer
+          jsonPath: .metadata.generation
+        - name: State
+          type: string
+          jsonPath: .status.conditions[?(@.type=="Ready")].reason
+        - name: Ready
+          type: integer
+          jsonPath: .status.ready
+        - name: Targets
+          type: integer
+          jsonPath: .status.targets
+        - name: Pending
+          type: integer
+          jsonPath: .status.pending
+        - name: Failed
+          type: integer
+          jsonPath: .status.failed
+        - name: Age
+          type: date
+          jsonPath: .metadata.creationTimestamp
+        - name: Last error
+          type: string
+          jsonPath: .status.lastError
+          priority: 1
+      schema:
+        openAPIV3Schema:
+          description: A set of containers, and the devices that should run them.
+          type: object
+          required:
+            - spec
+          properties:
+            apiVersion:
+              type: string
+            kind:
+              type: string
+            metadata:
+              type: object
+              properties:
+                name:
+                  type: string
+                  maxLength: 253
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+            spec:
+              description: The desired state.
+              type: object
+              required:
+                - allowedGroups
+                - targetSelector
+                - podmanV0
+              properties:
+                allowedGroups:
+                  description: "Only devices in at least one of these groups are targeted. 1 to 64 items. Each item: a group name
+                    (letters, digits and . _ : / -), up to 128 characters. Must not name a group twice."
+                  type: array
+                  minItems: 1
+                  maxItems: 64
+                  x-kubernetes-validations:
+                    - rule: self.all(a, self.exists_one(b, a == b))
+                      message: must not name a group twice
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 128
+                    pattern: ^[A-Za-z0-9](?:[A-Za-z0-9._:/-]*[A-Za-z0-9])?$
+                targetSelector:
+                  description: Selects among the devices of allowedGroups; {} selects them all.
+                  type: object
+                  x-kubernetes-map-type: atomic
+                  properties:
+                    matchLabels:
+                      description: "A device must have all of these labels. Up to 64 entries. Each key: a label key such as site or
+                        example.com/site, up to 317 characters. Each value: a label value (letters, digits and inner . _
+                        -), up to 63 characters. Must not have a key prefix longer than 253 characters. Each label must
+                        have a value."
+                      type: object
+                      maxProperties: 64
+                      x-kubernetes-validations:
+                        - rule: self.all(key, size(key) <= 317 &&
+                            key.matches(r'^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$'))
+                          message: each key must be a label key such as site or example.com/site, of at most 317 characters
+                        - rule: self.all(key, key.indexOf('/') <= 253)
+                          message: must not have a key prefix longer than 253 characters
+                        - rule: self.all(key, type(self[key]) == string)
+                          message: each label must have a value
+                      additionalProperties:
+                        type: string
+                        maxLength: 63
+                        pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
+                        nullable: true
+                    matchExpressions:
+                      description: "Not supported: if present, even empty, no device matches."
+                      nullable: true
+                      x-kubernetes-preserve-unknown-fields: true
+                podmanV0:
+                  description: The workload, run by Podman. At most 131072 bytes as JSON.
+                  type: object
+                  required:
+                    - containers
+                  properties:
+                    containers:
+                      description: The containers that each target runs. 1 to 64 items. Must not have two containers with the same name. Ports
+                        cannot be published with networkMode host or none. Secrets must not set a variable that env
+                        sets.
+                      type: array
+                      minItems: 1
+                      maxItems: 64
+                      x-kubernetes-validations:
+                        - rule: self.all(a, self.exists_one(b, a.name == b.name))
+                          message: must not have two containers with the same name
+                      items:
+                        type: object
+                        required:
+                          - name
+                          - image
+                        x-kubernetes-validations:
+                          - rule: "!has(self.ports) || size(self.ports) == 0 || !has(self.networkMode) || !(self.networkMode in ['host', 'none'])"
+                            message: ports cannot be published with networkMode host or none
+                          - rule: "!has(self.secrets) || !has(self.env) || self.secrets.all(s, !has(s.env) || !(s.env in self.env))"
+                            message: secrets must not set a variable that env sets
+                        properties:
+                          name:
+                            description: Unique within the deployment. Podman calls the container DEPLOYMENT.NAME. A container name (lower-case
+                              letters, digits and inner hyphens), up to 63 characters.
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                          image:
+                            description: The image to run. An image with its registry, such as registry.example/app:1.4, up to 456 characters. Must
+                              name a registry. Must have a tag or a digest.
+                            type: string
+                            minLength: 1
+                            maxLength: 456
+                            pattern: ^([a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*(?::[0-9]{1,5})?)\/[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*)*(:[A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?(@sha256:[0-9a-f]{64})?$
+                            x-kubernetes-validations:
+                              - rule: self.matches('^(localhost/|[^/]*[.:].*/)')
+                                message: must name a registry
+                              - rule: self.matches(':[^/]*$')
+                                message: must have a tag or a digest
+                          pullPolicy:
+                            description: When to pull the image. Default 'missing'.
+                            type: string
+                            enum:
+                              - missing
+                              - always
+                              - never
+                          entrypoint:
+                            description: "Overrides the image's entrypoint. 1 to 128 items. Each item: text, up to 4096 characters."
+                            type: array
+                            minItems: 1
+                            maxItems: 128
+                            items:
+                              type: string
+                              maxLength: 4096
+                              pattern: ^[^\x{0000}]*$
+                          command:
+                            description: "Overrides the image's command: the entrypoint's arguments, or the program if there is no entrypoint. 1 to
+                              128 items. Each item: text, up to 4096 characters."
+                            type: array
+                            minItems: 1
+                            maxItems: 128
+                            items:
+                              type: string
+                              maxLength: 4096
+                              pattern: ^[^\x{0000}]*$
+                          env:
+                            description: "Environment variables. Up to 128 entries. Each key: the name of an environment variable, up to 256
+                              characters. Each value: text, up to 8192 characters."
+                            type: object
+                            maxProperties: 128
+                            x-kubernetes-validations:
+                              - rule: self.all(key, size(key) <= 256 && key.matches(r'^[A-Za-z_][A-Za-z0-9_.-]*$'))
+                                message: each key must be the name of an environment variable, of at most 256 characters
+                            additionalProperties:
+                              type: string
+                              maxLength: 8192
+                              pattern: ^[^\x{0000}]*$
+                          ports:
+                            description: Ports to publish on the device. Up to 64 items.
+                            type: array
+                            maxItems: 64
+                            items:
+                              type: object
+                              required:
+                                - containerPort
+                                - hostPort
+                              properties:
+                                containerPort:
+                                  description: The port in the container. From 1 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 1
+                                  maximum: 65535
+                                hostPort:
+                                  description: The port on the device. From 1 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 1
+                                  maximum: 65535
+                                protocol:
+                                  description: The transport protocol. Default tcp.
+                                  type: string
+                                  enum:
+                                    - tcp
+                                    - udp
+                                    - sctp
+                                hostIp:
+                                  description: The device address to listen on. Defaults to all. An IP address, up to 45 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 45
+                                  pattern: ^[0-9A-Fa-f.:]+$
+                          volumes:
+                            description: What to mount, each at its own target. Up to 64 items. Source must be an absolute path for type bind, and a
+                              volume name for type named.
+                            type: array
+                            maxItems: 64
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - target
+                            items:
+                              type: object
+                              required:
+                                - type
+                                - source
+                                - target
+                              x-kubernetes-validations:
+                                - rule: (self.type == 'bind') == self.source.startsWith('/')
+                                  message: source must be an absolute path for type bind, and a volume name for type named
+                              properties:
+                                type:
+                                  description: "'bind' mounts an existing path of the device; a 'named' volume is created on demand."
+                                  type: string
+                                  enum:
+                                    - bind
+                                    - named
+                                source:
+                                  description: The path on the device, or the volume's name. A path or a volume name, up to 1024 characters. Must not
+                                    contain . or .. segments.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  x-kubernetes-validations:
+                                    - rule: "!self.matches('/[.][.]?(/|$)')"
+                                      message: must not contain . or .. segments
+                                  pattern: ^\/[^\x{0000}-\x{001f}\x{007f}:,]*$|^[A-Za-z0-9][A-Za-z0-9_.-]*$
+                                target:
+                                  description: The path in the container. An absolute path without colons, commas and control characters, up to 1024
+                                    characters. Must not contain . or .. segments.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^\/[^\x{0000}-\x{001f}\x{007f}:,]*$
+                                  x-kubernetes-validations:
+                                    - rule: "!self.matches('/[.][.]?(/|$)')"
+                                      message: must not contain . or .. segments
+                                readOnly:
+                                  description: Whether to mount it read-only. Default false.
+                                  type: boolean
+                          user:
+                            description: The user to run as, by name or number. Defaults to the image's. A user or user:group, up to 65 characters.
+                            type: string
+                            minLength: 1
+                            maxLength: 65
+                            pattern: ^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$
+                          networkMode:
+                            description: The container's network. Default 'private', unless Podman is configured otherwise on the device.
+                            type: string
+                            enum:
+                              - host
+                              - bridge
+                              - none
+                              - private
+                          restartPolicy:
+                            description: When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.
+                            type: string
+                            enum:
+                              - "no"
+                              - on-failure
+                              - always
+                              - unless-stopped
+                          stopTimeoutSeconds:
+                            description: Time from SIGTERM to SIGKILL, in s. Default 10. From 0 to 30.
+                            type: integer
+                            format: int64
+                            minimum: 0
+                            maximum: 30
+                          labels:
+                            description: "Labels of the container in Podman. Up to 64 entries. Each key: a label key such as site or
+                              example.com/site, up to 317 characters. Each value: a label value (letters, digits and
+                              inner . _ -), up to 63 characters. Must not have a key prefix longer than 253 characters.
+                              Must not have a key that begins with fleet.nationtech.io/."
+                            type: object
+                            maxProperties: 64
+                            x-kubernetes-validations:
+                              - rule: self.all(key, size(key) <= 317 &&
+                                  key.matches(r'^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$'))
+                                message: each key must be a label key such as site or example.com/site, of at most 317 characters
+                              - rule: self.all(key, key.indexOf('/') <= 253)
+                                message: must not have a key prefix longer than 253 characters
+                              - rule: self.all(key, !key.startsWith('fleet.nationtech.io/'))
+                                message: must not have a key that begins with fleet.nationtech.io/
+                            additionalProperties:
+                              type: string
+                              maxLength: 63
+                              pattern: ^(?:[A-Za-z0-9](?:[A-Za-z0-9._-]*[A-Za-z0-9])?)?$
+                          limits:
+                            description: Resource limits. Default none.
+                            type: object
+                            properties:
+                              memoryMiB:
+                                description: Memory in MiB. The kernel kills a container that exceeds it. From 8 to 1048576.
+                                type: integer
+                                format: int64
+                                minimum: 8
+                                maximum: 1048576
+                              cpuPercent:
+                                description: CPU time, in percent of one CPU. From 1 to 25600.
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 25600
+                          healthCheck:
+                            description: The container is 'ready' once this succeeds. Default none, even if the image defines one.
+                            type: object
+                            required:
+                              - command
+                            properties:
+                              command:
+                                description: "Program and arguments, run in the container. 1 to 128 items. Each item: text, up to 4096 characters."
+                                type: array
+                                minItems: 1
+                                maxItems: 128
+                                items:
+                                  type: string
+                                  maxLength: 4096
+                                  pattern: ^[^\x{0000}]*$
+                              intervalSeconds:
+                                description: Time between checks. Default 30. From 1 to 300.
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 300
+                              timeoutSeconds:
+                                description: A check that takes longer fails. Default 30. From 1 to 120.
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 120
+                              retries:
+                                description: Failures in a row that make it unhealthy. Default 3. From 1 to 10.
+                                type: integer
+                                format: int64
+                                minimum: 1
+                                maximum: 10
+                              startPeriodSeconds:
+                                description: Time after the start in which failures do not count. Default 0. From 0 to 1800.
+                                type: integer
+                                format: int64
+                                minimum: 0
+                                maximum: 1800
+                          secrets:
+                            description: Secrets created on the device with 'podman secret create'. Up to 64 items.
+                            type: array
+                            maxItems: 64
+                            items:
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: The secret's name in Podman. The name of a secret (letters, digits and . _ -), up to 63 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[A-Za-z0-9][A-Za-z0-9_.-]*$
+                                env:
+                                  description: The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'. The name of an
+                                    environment variable, up to 256 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 256
+                                  pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+            status:
+              description: The observed state. Only the operator writes it.
+              type: object
+              required:
+                - targets
+                - ready
+                - failed
+                - pending
+              properties:
+                targets:
+                  description: Devices that it is placed on.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                ready:
+                  description: Targets that report 'ready' for their desired generation.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                failed:
+                  description: Targets that report 'failed' for their desired generation.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                pending:
+                  description: "All other targets: in progress, or yet to report."
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                lastError:
+                  description: Latest error of any target, with the device's id. Text, up to 1024 characters.
+                  type: string
+                  maxLength: 1024
+                conditions:
+                  description: What the operator has observed, one entry per type. Up to 16 items.
+                  type: array
+                  maxItems: 16
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - type
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - status
+                      - reason
+                      - message
+                      - lastTransitionTime
+                    properties:
+                      type:
+                        description: What the condition is about, such as Ready. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      status:
+                        description: Whether it holds.
+                        type: string
+                        enum:
+                          - "True"
+                          - "False"
+                          - Unknown
+                      reason:
+                        description: Why, as one word for scripts. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      message:
+                        description: Why, for people. Text, up to 1024 characters.
+                        type: string
+                        maxLength: 1024
+                      lastTransitionTime:
+                        description: When the status last changed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      observedGeneration:
+                        description: The metadata.generation that this is based on.
+                        type: integer
+                        format: int64
+                        minimum: 0
+                        maximum: 9007199254740991
+                observedGeneration:
+                  description: The metadata.generation that this is based on.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991

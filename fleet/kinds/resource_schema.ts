@@ -1,0 +1,33 @@
+/**
+ * The schema of a whole resource, for its CRD and for `fleetctl explain`.
+ *
+ * @module
+ */
+import { type Decoder, object, oneOf, optional } from "../../contracts/codec.ts";
+import { API_VERSION, type ResourceKind, storedMetadata } from "../../contracts/resource.ts";
+import { described, type Schema, schemaOf, withRules } from "../../contracts/schema.ts";
+import { KINDS } from "./registry.ts";
+
+export function resourceSchema(kind: ResourceKind): Schema {
+  const { name, status, summary } = KINDS[kind];
+  const stored = schemaOf(storedMetadata).properties;
+  const resource = object({
+    apiVersion: described("The API group and version.", oneOf([API_VERSION])),
+    kind: described("The kind of resource.", oneOf([kind])),
+    metadata: described("The name and labels, and the fields that the store sets.", storedMetadata, {
+      required: ["name"],
+      properties: { ...stored, name: { ...stored?.name, ...schemaOf(name) } },
+    }),
+    spec: describedSpec(kind),
+    status: described("The observed state. Only the operator writes it.", optional<unknown>(status)),
+  });
+  return { description: `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`, ...schemaOf(resource) };
+}
+
+function describedSpec(kind: ResourceKind): Decoder<unknown> {
+  const { spec, immutable } = KINDS[kind];
+  const desired = described("The desired state.", spec);
+  if (immutable === undefined) return desired;
+  // A rule on each field would not run when an optional one is added or removed.
+  return withRules(desired, { rule: "self == oldSelf", message: immutable.replace(/^spec: /, "") });
+}
