@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
+import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
 import {
   CONTAINER_LOG_MAX_BYTES,
@@ -36,6 +36,8 @@ import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
 import { type Bounds, boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
+import { type IdentitySettings, identitySettings } from "../lib/identity/identity_settings.ts";
+import { parseServiceKey } from "../lib/identity/service_key.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
 const podman = object({
@@ -82,6 +84,7 @@ export const NATS_RETRY = { minMs: NATS_RECONNECT_MIN_MS, maxMs: NATS_RECONNECT_
 const agentConfigShape = object({
   deviceId,
   nats: natsSettings,
+  identity: optional(identitySettings),
   root: optional(absolutePath),
   /** Disabled by default; deployments then fail with `PodmanDisabled`. */
   podman: optional(podman),
@@ -101,6 +104,7 @@ interface PodmanSettings {
 export interface AgentConfig {
   readonly deviceId: string;
   readonly nats: NatsSettings;
+  readonly identity?: IdentitySettings;
   /** Prefix of all managed paths; empty for none. */
   readonly root: string;
   readonly paths: ManagedPaths;
@@ -110,10 +114,17 @@ export interface AgentConfig {
   readonly bounds: AgentBounds;
 }
 
+const withOneLogin = refined(agentConfigShape, (value) => {
+  const [other] = natsSecretFiles(value.nats);
+  if (value.identity === undefined || other === undefined) return value;
+  throw decodeError("identity", `is a second login; remove either it or ${other.field}`);
+});
+
 /** Decodes `agent.json` and applies the defaults. */
-export const agentConfig: Decoder<AgentConfig> = refined(agentConfigShape, (value) => ({
+export const agentConfig: Decoder<AgentConfig> = refined(withOneLogin, (value) => ({
   deviceId: value.deviceId,
   nats: value.nats,
+  ...(value.identity && { identity: value.identity }),
   root: value.root ?? "",
   paths: managedPaths(value.root),
   podman: value.podman?.enabled === true
@@ -138,6 +149,7 @@ export const agentConfig: Decoder<AgentConfig> = refined(agentConfigShape, (valu
  */
 export async function loadConfig(path: string, onUnknown: (line: string) => void): Promise<AgentConfig> {
   const config = await readConfig(path, agentConfig, { onUnknown });
-  await requireSecrets(path, natsSecretFiles(config.nats));
+  const key = config.identity && { field: "identity.keyFile", path: config.identity.keyFile, check: parseServiceKey };
+  await requireSecrets(path, key === undefined ? natsSecretFiles(config.nats) : [key]);
   return config;
 }

@@ -11,7 +11,9 @@ import { ConfigError } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { acquireLock } from "../lib/durable/process_lock.ts";
-import { createLogger, type Logger } from "../lib/log.ts";
+import { readServiceKey } from "../lib/identity/service_key.ts";
+import { requestToken } from "../lib/identity/token_request.ts";
+import { createLogger, type Logger, silentLogger } from "../lib/log.ts";
 import { printableJsonLine } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { notifierFromEnvironment } from "../lib/systemd/notify.ts";
@@ -25,15 +27,16 @@ import { runAgent } from "./run_agent.ts";
 import type { AgentPorts } from "./session.ts";
 import type { Connector } from "./startup/connect_nats.ts";
 import { selfTestRun } from "./startup/self_test_run.ts";
+import { TokenKeeper } from "./startup/token_keeper.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { watchdogIntervalMs } from "./watchdog.ts";
 
-function busOptions(config: AgentConfig, name: string): BusOptions {
+function busOptions(config: AgentConfig, name: string, tokens: TokenKeeper | null): BusOptions {
   const { bounds, deviceId, nats } = config;
   return {
     servers: nats.servers,
     name,
-    auth: natsAuth(nats),
+    auth: tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens },
     deviceId,
     ...(nats.caFile === undefined ? {} : { tls: { caFile: nats.caFile } }),
     bounds: {
@@ -47,8 +50,20 @@ function busOptions(config: AgentConfig, name: string): BusOptions {
   };
 }
 
-function connector(config: AgentConfig, name: string): Connector {
-  return (window) => connectBusWithin(busOptions(config, `${name} ${config.deviceId}`), window);
+function connector(config: AgentConfig, name: string, tokens: TokenKeeper | null): Connector {
+  return (window) => connectBusWithin(busOptions(config, `${name} ${config.deviceId}`, tokens), window);
+}
+
+/** @param directory Where the token is stored, if anywhere */
+function tokensOf({ deviceId, identity }: AgentConfig, log: Logger, directory: string | null): TokenKeeper | null {
+  if (identity === undefined) return null;
+  return new TokenKeeper({
+    request: async (signal) => requestToken(identity, await readServiceKey(identity.keyFile), Date.now(), signal),
+    store: directory === null ? null : { fileSystem: osFileSystem, directory, owner: `${deviceId} ${identity.issuer}` },
+    clock: systemClock,
+    log,
+    random: Math.random,
+  });
 }
 
 function updaterOf({ paths }: AgentConfig, agentVersion?: string): UpdaterClient {
@@ -88,7 +103,8 @@ async function runSelfTest(
     facts,
     clock: systemClock,
     loadConfig: () => loadConfig(configPath, unknownTo(startLog)),
-    connector: (config) => connector(config, "fleet-agent self-test"),
+    // Without the stored token: a release that cannot get its own would pass, and strand the device hours later.
+    connector: (config) => connector(config, "fleet-agent self-test", tokensOf(config, silentLogger, null)),
     updater: (config) => updaterOf(config),
     engine: engineOf,
   }, signal);
@@ -111,11 +127,14 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     }
     throw error;
   }
+  const log = createLogger({ level: config.logLevel, fields: { program: "fleet-agent" } });
+  using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const ports: AgentPorts = {
     clock: systemClock,
-    log: createLogger({ level: config.logLevel, fields: { program: "fleet-agent" } }),
+    log,
     notifier,
-    connect: connector(config, "fleet-agent"),
+    connect: connector(config, "fleet-agent", tokens),
+    tokens,
     client: updaterOf(config, facts.version),
     engine: engineOf(config),
     lock: acquireLock,

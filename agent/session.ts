@@ -24,6 +24,7 @@ import { OutageReporter } from "./reporting/outage_reporter.ts";
 import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "./reporting/vitals.ts";
 import type { AgentBuckets, Connector } from "./startup/connect_nats.ts";
 import type { ReadinessReporter } from "./startup/readiness.ts";
+import type { TokenKeeper } from "./startup/token_keeper.ts";
 import type { LastDrain } from "./upgrade/agent_rules.ts";
 import { AgentUpgrades, InstallSpace } from "./upgrade/agent_upgrades.ts";
 import { IntentLoop } from "./upgrade/intent_loop.ts";
@@ -43,6 +44,8 @@ export interface AgentPorts {
   readonly log: Logger;
   readonly notifier: Notifier;
   readonly connect: Connector;
+  /** Set if the agent gets its own access tokens. */
+  readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
   readonly client: UpdaterClient;
   /** Null when the agent manages no workloads. */
   readonly engine: ContainerEngine | null;
@@ -235,7 +238,7 @@ export class Session {
           paths,
           clockSkewMs: await this.#clockSkew.readMs(),
           restarts: ports.restarts,
-          credentialsExpireAt: await credentialsExpireAt(config),
+          credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs),
           loginInClear: bus.loginInClear,
         });
       },

@@ -19,6 +19,9 @@ export interface Program {
 /** The names of the product's programs. */
 export type ProgramName = "fleet-agent" | "fleet-updater" | "fleet-operator" | "fleetctl";
 
+/* These select the proxy for artifact hosts and the token issuer. */
+const PROXY_VARIABLES = "https_proxy,HTTPS_PROXY,all_proxy,ALL_PROXY,no_proxy,NO_PROXY";
+
 /*
  * The agent reads its configuration, secrets and state wherever `root` and they are, connects to any server and to Unix
  * sockets, and starts no program. Names of variables are listed, since the environment may hold secrets of others.
@@ -27,7 +30,7 @@ const AGENT_PERMISSIONS = [
   "--allow-read",
   "--allow-write",
   "--allow-net",
-  "--allow-env=NOTIFY_SOCKET,WATCHDOG_USEC,WATCHDOG_PID,FLEET_AGENT_STARTS,FLEET_AGENT_BOOT_ID,SSL_CERT_FILE,SSL_CERT_DIR",
+  `--allow-env=NOTIFY_SOCKET,WATCHDOG_USEC,WATCHDOG_PID,FLEET_AGENT_STARTS,FLEET_AGENT_BOOT_ID,SSL_CERT_FILE,SSL_CERT_DIR,${PROXY_VARIABLES}`,
   "--allow-sys=osRelease,statfs,uid",
 ];
 
@@ -48,9 +51,6 @@ const DEVICE_HEAP = ["--max-semi-space-size=1", "--max-old-space-size=64", "--no
 /* The threads on which V8 compiles and collects in the background cost 4 of the 19 MiB that a large fetch takes. */
 const UPDATER_HEAP = [...DEVICE_HEAP, "--single-threaded"];
 
-/* Who fetches artifacts decides by these which way to take. */
-const PROXY_VARIABLES = "https_proxy,HTTPS_PROXY,all_proxy,ALL_PROXY,no_proxy,NO_PROXY";
-
 /** Every program of the product. */
 export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   "fleet-agent": {
@@ -68,7 +68,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   "fleet-operator": {
     name: "fleet-operator",
     entryPoint: "operator/main.ts",
-    permissions: ["--allow-read", "--allow-net", "--allow-env=SSL_CERT_FILE,SSL_CERT_DIR"],
+    permissions: ["--allow-read", "--allow-net", `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,${PROXY_VARIABLES}`],
     v8Flags: ["--max-semi-space-size=4"],
   },
   "fleetctl": {

@@ -16,8 +16,12 @@ export const NATS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
 export const NATS_RETRY_WINDOW_MS = 3 * MINUTE_MS;
 /** First interval between connection attempts, in ms. */
 export const NATS_RECONNECT_MIN_MS = 500;
-/** Longest interval between connection attempts, in ms: an outage of hours must not become a stampede when it ends. */
+/** Longest backoff between connection attempts, in ms: an outage of hours must not become a stampede when it ends. */
 export const NATS_RECONNECT_MAX_MS = 30 * SECOND_MS;
+/** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
+export const RECONNECT_SPREAD_PER_DEVICE_MS = 4.5;
+/** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
+export const RECONNECT_SPREAD_MAX_MS = 45 * SECOND_MS;
 /** Oldest NATS server: auth callout needs it, and 2.9 loses updates after a purge. */
 export const NATS_SERVER_VERSION_MIN = "2.10.0";
 /** Timeout for one JetStream API request, in ms. */

@@ -10,6 +10,7 @@ import { usageError } from "../lib/program.ts";
 
 /** Used without `--config`. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";
+export const CALLOUT_CONFIG_PATH = "/etc/harmony-fleet/callout.json";
 
 /** What `--help` prints. */
 export const HELP_TEXT = `fleet-operator ${BUILD_VERSION}: decides which device runs which version of the agent.
@@ -17,9 +18,11 @@ export const HELP_TEXT = `fleet-operator ${BUILD_VERSION}: decides which device 
 Usage:
   fleet-operator [--config FILE]            run (any number of operators may run at once)
   fleet-operator [--config FILE] --observe  write nothing: print what would be written, one JSON line per write
+  fleet-operator auth-callout [--config FILE]
+                                            check the devices' access tokens for NATS (any number may run at once)
 
 Options:
-  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH})
+  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH}, or callout.json there for auth-callout)
   --observe      preview changes, for example after restoring NATS from a backup; stop with Ctrl-C
   --version      print the version and build type
   --help         print this text
@@ -29,6 +32,7 @@ Exit codes:
   1   refused; the message says why
   64  invalid command line
   70  internal error
+  75  auth-callout cannot subscribe to login requests
   78  invalid configuration
 
 If NATS is unreachable, the operator logs it and keeps retrying; it does not exit.
@@ -42,14 +46,16 @@ Examples:
 export type Invocation =
   | { readonly kind: "help" }
   | { readonly kind: "version" }
+  | { readonly kind: "auth-callout"; readonly configPath: string }
   | { readonly kind: "run"; readonly configPath: string; readonly observe: boolean };
 
 /** Parses the arguments after the program name. @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): Invocation {
+  const isCallout = args[0] === "auth-callout";
   let values;
   try {
     values = parseArgs({
-      args: [...args],
+      args: args.slice(isCallout ? 1 : 0),
       options: {
         config: { type: "string" },
         observe: { type: "boolean" },
@@ -63,6 +69,8 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   if (values.help === true) return { kind: "help" };
   if (values.version === true) return { kind: "version" };
   if (values.config === "") throw usage("Cannot use --config: the file name is empty");
+  if (isCallout && values.observe === true) throw usage("Cannot use --observe with auth-callout");
+  if (isCallout) return { kind: "auth-callout", configPath: values.config ?? CALLOUT_CONFIG_PATH };
   return { kind: "run", configPath: values.config ?? DEFAULT_CONFIG_PATH, observe: values.observe ?? false };
 }
 

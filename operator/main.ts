@@ -12,6 +12,8 @@ import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { createLogger, type Logger } from "../lib/log.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
+import { Callout } from "./callout/callout.ts";
+import { loadCalloutConfig } from "./callout/config.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import { loadConfig, type OperatorConfig } from "./config.ts";
 import { runOperator } from "./run_operator.ts";
@@ -52,16 +54,22 @@ async function connect(config: OperatorConfig, log: Logger, signal: AbortSignal)
   return new AdminBus(bus);
 }
 
-async function run(configPath: string, observe: boolean, startLog: Logger, signal: AbortSignal): Promise<number> {
-  let config: OperatorConfig;
-  try {
-    config = await loadConfig(configPath);
-  } catch (error) {
-    if (error instanceof ConfigError) {
-      for (const problem of error.problems) startLog.error("configuration problem", { problem });
-    }
-    throw error;
+function failToLoad(error: unknown, log: Logger): never {
+  if (error instanceof ConfigError) {
+    for (const problem of error.problems) log.error("configuration problem", { problem });
   }
+  throw error;
+}
+
+async function runCallout(configPath: string, startLog: Logger, signal: AbortSignal): Promise<number> {
+  const config = await loadCalloutConfig(configPath).catch((error) => failToLoad(error, startLog));
+  const log = createLogger({ level: config.logLevel ?? "info", fields: { program: "fleet-operator auth-callout" } });
+  await new Callout(config, log).run(signal);
+  return EXIT_CODES.ok;
+}
+
+async function run(configPath: string, observe: boolean, startLog: Logger, signal: AbortSignal): Promise<number> {
+  const config = await loadConfig(configPath).catch((error) => failToLoad(error, startLog));
   const statesMax = logStatesMax(config.fleetSize);
   const log = createLogger({ level: config.logLevel, fields: { program: "fleet-operator" }, statesMax });
   try {
@@ -86,6 +94,8 @@ async function main(invocation: Invocation, log: Logger, signal: AbortSignal): P
     case "version":
       print(`fleet-operator ${BUILD_VERSION} (${BUILD_FORM})\n`);
       return EXIT_CODES.ok;
+    case "auth-callout":
+      return await runCallout(invocation.configPath, log, signal);
     case "run":
       return await run(invocation.configPath, invocation.observe, log, signal);
   }
@@ -98,7 +108,7 @@ if (import.meta.main) {
     args: Deno.args,
     log,
     parse: parseCommandLine,
-    isService: ({ kind }) => kind === "run",
+    isService: ({ kind }) => kind === "run" || kind === "auth-callout",
     main: (invocation, signal) => main(invocation, log, signal),
   });
 }

@@ -14,6 +14,7 @@ import { readGuardedFile } from "../../lib/config/read_config.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { parseServiceKey } from "../../lib/identity/service_key.ts";
 import type { AgentConfig } from "../config.ts";
 
 export type Vitals = Heartbeat["vitals"];
@@ -147,12 +148,20 @@ async function expiryOf(
 /**
  * Earliest expiry of the configured certificates and credentials, if any. Heartbeats report it so that it is noticed
  * weeks before the device drops off.
+ *
+ * @param lockoutMs Expiry of an access token that cannot be renewed. One that can is no cause for a warning
  */
-export async function credentialsExpireAt({ nats }: Pick<AgentConfig, "nats">): Promise<string | undefined> {
+export async function credentialsExpireAt(
+  { identity, nats }: Pick<AgentConfig, "identity" | "nats">,
+  lockoutMs?: number | null,
+): Promise<string | undefined> {
   const ends = [
     ...await expiryOf(nats.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),
     ...await expiryOf(nats.tokenFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
     ...await expiryOf(nats.credentialsFile, SECRET_FILE_MAX_BYTES, tokenExpiresMs),
+    ...await expiryOf(identity?.caFile, CA_BUNDLE_MAX_BYTES, certificatesExpireMs),
+    ...await expiryOf(identity?.keyFile, SECRET_FILE_MAX_BYTES, (json) => parseServiceKey(json).expiresMs),
+    lockoutMs ?? Infinity,
   ];
   const endMs = Math.min(...ends);
   // Years after 9999 do not fit the timestamp format.

@@ -45,6 +45,8 @@ function readAuthenticator(auth: BusAuth): Authenticator {
       return usernamePasswordAuthenticator(auth.user, readSecret(auth.password));
     case "token":
       return tokenAuthenticator(readSecret(auth.token));
+    case "token-source":
+      return tokenAuthenticator(auth.source.token);
     case "credentials": {
       const [jwt, seed] = credentialsBlocks(readSecret(auth.credentials));
       if (jwt === undefined || seed === undefined) {

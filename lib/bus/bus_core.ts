@@ -12,6 +12,7 @@ import { type ApiError, apiError, busError } from "./bus_error.ts";
 import { errors, type NatsClient } from "./nats_core.ts";
 import type { ResolvedBusOptions } from "./nats_settings.ts";
 import type { BusStatus } from "./port.ts";
+import { ReconnectPace } from "./reconnect_pace.ts";
 import { BusTransport } from "./transport.ts";
 
 interface BusRequest {
@@ -31,6 +32,7 @@ type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError
 export class BusCore {
   readonly options: ResolvedBusOptions;
   readonly connection: NatsConnection;
+  readonly pace: ReconnectPace;
   /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
   readonly leaderReadsDenied = new Set<BucketName>();
   readonly #client: NatsClient;
@@ -45,6 +47,7 @@ export class BusCore {
     this.#client = client;
     this.connection = client.connection;
     this.options = options;
+    this.pace = new ReconnectPace(options);
     this.#lifetime = lifetime;
     void this.#followStatus();
   }
@@ -66,7 +69,7 @@ export class BusCore {
     const { auth } = this.options;
     const { transport } = this.#client;
     // An nkey login sends only a signature, which cannot be replayed.
-    const sendsSecret = auth.kind === "password" || auth.kind === "token";
+    const sendsSecret = auth.kind === "password" || auth.kind === "token" || auth.kind === "token-source";
     return sendsSecret && this.connected && transport instanceof BusTransport && transport.inClear;
   }
 
@@ -80,8 +83,16 @@ export class BusCore {
   }
 
   async #followStatus(): Promise<void> {
+    let isUp = true;
     for await (const status of this.connection.status()) {
+      if (status.type === "reconnect") {
+        // The package repeats this event once for each login that was refused before.
+        if (isUp) continue;
+        isUp = true;
+        this.pace.onConnected();
+      }
       if (status.type === "disconnect") {
+        isUp = false;
         const lost = new Error("the connection was lost");
         for (const reject of this.#pending) reject(lost);
         this.leaderReadsDenied.clear();

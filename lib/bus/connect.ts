@@ -6,7 +6,7 @@
 import { errorText } from "../../contracts/errors.ts";
 import { NATS_SERVER_VERSION_MIN } from "../../contracts/limits.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import { Backoff, onAbort } from "../async.ts";
+import { onAbort } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { createAuthenticator } from "./authenticator.ts";
 import { BusCore, isLoginRefusal } from "./bus_core.ts";
@@ -14,6 +14,7 @@ import { BusConnectError, type ConnectStep } from "./bus_error.ts";
 import { NatsBus } from "./nats_bus.ts";
 import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
 import { type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
+import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
 import { type BusConnectionOptions, BusTransport } from "./transport.ts";
 
 /** A failed attempt, for STATUS and the log. */
@@ -55,7 +56,7 @@ export async function connectBus(options: BusOptions, signal?: AbortSignal): Pro
 export async function connectBusWithin(options: BusOptions, window: ConnectWindow): Promise<NatsBus> {
   const { windowMs, onAttempt, signal, clock = systemClock } = window;
   const resolved = resolveBusOptions(options);
-  const backoff = new Backoff(clock, resolved.backoff);
+  const pace = new ReconnectPace(resolved);
   const endMs = clock.monotonicMs() + windowMs;
   let reported: BusConnectError | undefined;
   let isLast = false;
@@ -71,7 +72,7 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
         onAttempt?.({ error: reported, attempt, retryInMs: null });
         throw reported;
       }
-      const retryInMs = Math.min(backoff.nextMs(), leftMs);
+      const retryInMs = Math.min(pace.retryMs(endCause(error.cause)), leftMs);
       isLast = retryInMs === leftMs;
       onAttempt?.({ error: reported, attempt, retryInMs });
       await clock.sleep(retryInMs, signal);
@@ -119,8 +120,8 @@ async function connectTo(
   const { bounds, caFile, tlsRequired } = options;
   const lifetime = new AbortController();
   using _ = onAbort(signal, () => lifetime.abort(signal?.reason));
-  const backoff = new Backoff(systemClock, options.backoff);
-  let step: ConnectStep = "dns";
+  const tokens = options.auth.kind === "token-source" ? options.auth.source : undefined;
+  let step: ConnectStep = "nats";
   let core: BusCore | undefined;
   try {
     const connectionOptions: BusConnectionOptions = {
@@ -136,15 +137,17 @@ async function connectTo(
       maxReconnectAttempts: -1,
       // Only `reconnectToServer` can also delay the first attempt, which keeps a fleet from reconnecting all at once.
       reconnectDelayHandler: () => 0,
-      reconnectToServer: ([next]) => {
+      reconnectToServer: (servers) => {
+        const [next] = servers;
         if (next === undefined) throw new Error("Cannot reconnect: no server is left");
-        return { server: next, delay: core === undefined ? 0 : backoff.nextMs() };
+        return { server: next, delay: core?.pace.reconnectMs(endCause(client.takeServerError()), servers.length) ?? 0 };
       },
       noAsyncTraces: true,
       // The transport resolves names.
       resolve: false,
       dialContext: { signal: lifetime.signal, caFile, tlsRequired, onStep: (next) => step = next },
       configuredHost: new URL(server).hostname.replace(/^\[|\]$/g, ""),
+      beforeDial: async () => await tokens?.beforeLogin(),
       onDialFailure: (error) => core?.emit({ kind: "error", message: errorText(error) }),
       onHangUp: () => client.abortLogin(),
     };
@@ -153,14 +156,20 @@ async function connectTo(
     await refuseOldServer(client);
     client.configureReconnect(options.servers, bounds.connectTimeoutMs);
     core = new BusCore(client, options, lifetime);
+    tokens?.onLogin();
     core.onStatus(({ kind }) => {
-      if (kind === "connected") backoff.reset();
+      if (kind === "connected") tokens?.onLogin();
     });
     return new NatsBus(core);
   } catch (error) {
     lifetime.abort();
     throw connectError(error, step, timeoutMs);
   }
+}
+
+function endCause(error: unknown): EndCause {
+  if (error instanceof errors.UserAuthenticationExpiredError) return "expired";
+  return isLoginRefusal(error) ? "refused" : "other";
 }
 
 function newTransport(): BusTransport {

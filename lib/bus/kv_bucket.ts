@@ -5,7 +5,7 @@
  * @module
  */
 import type { MsgHdrs } from "@nats-io/nats-core";
-import { type BucketName, documentMaxBytes } from "../../contracts/buckets.ts";
+import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
@@ -41,6 +41,7 @@ export class NatsBucket implements KvBucket {
 
   async put(key: string, value: Uint8Array): Promise<number> {
     const result = await this.#write(key, value, null, false);
+    if (result.ok && this.name === BUCKETS.deviceHeartbeat) this.#core.pace.onHeartbeat(result.revision);
     if (result.ok) return result.revision;
     throw busError("E_BUS_REJECTED", `Cannot write ${this.name}/${key}: conflict on an unconditional write`);
   }

@@ -61,6 +61,14 @@ export class NatsClient {
     connectError?.(lastError ?? new Error("the server closed the connection"));
   }
 
+  /** The server's last error since the previous call. Status events would tell too late for the next attempt. */
+  takeServerError(): Error | undefined {
+    const { protocol } = this.#connection;
+    const { lastError } = protocol;
+    delete protocol.lastError;
+    return lastError;
+  }
+
   /** Sets the servers and the timeout for reconnecting. Servers that the cluster has announced stay in the pool. */
   configureReconnect(configured: readonly string[], timeoutMs: number): void {
     const { servers } = this.#connection.protocol;

@@ -87,6 +87,8 @@ test("a pending login can be aborted", async (client, transport) => {
 test("a refused login is an AuthorizationError", async (client, transport) => {
   transport.onPing = () => transport.say("-ERR 'Authorization Violation'");
   await assertRejects(() => client.dial(), errors.AuthorizationError);
+  assert(client.takeServerError() instanceof errors.AuthorizationError);
+  assertEquals(client.takeServerError(), undefined);
 });
 
 test("servers and timeout can change after connecting, and announced servers stay", async (client, transport) => {

@@ -104,10 +104,20 @@ export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretF
 /** A file is reread for each connection, so the secret can be rotated in place. */
 export type Secret = { readonly file: string } | { readonly value: string };
 
+/** Supplies tokens that expire. */
+export interface TokenSource {
+  readonly token: string;
+  /** Awaited before each connection attempt, within its timeout. @throws {BusConnectError} without a valid token */
+  beforeLogin(): Promise<void>;
+  /** The server has accepted the token. */
+  onLogin(): void;
+}
+
 export type BusAuth =
   | { readonly kind: "none" }
   | { readonly kind: "password"; readonly user: string; readonly password: Secret }
   | { readonly kind: "token"; readonly token: Secret }
+  | { readonly kind: "token-source"; readonly source: TokenSource }
   /** A NATS credentials file: a user JWT and its nkey seed. */
   | { readonly kind: "credentials"; readonly credentials: Secret };
 

@@ -23,6 +23,7 @@ export interface BusConnectionOptions extends ConnectionOptions {
   readonly dialContext: DialContext;
   /** The configured server that was dialed first. */
   readonly configuredHost: string;
+  readonly beforeDial: () => Promise<void>;
   readonly onDialFailure: (error: unknown) => void;
   /** Called when the peer closes the connection. */
   readonly onHangUp: () => void;
@@ -49,10 +50,11 @@ export class BusTransport implements Transport {
   readonly #closed = Promise.withResolvers<void | Error>();
 
   async connect(server: Server, options: ConnectionOptions): Promise<void> {
-    const { configuredHost, dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
+    const { beforeDial, configuredHost, dialContext, onDialFailure, onHangUp } = options as BusConnectionOptions;
     this.#onHangUp = onHangUp;
     const signal = AbortSignal.any([this.#dialing.signal, dialContext.signal]);
     try {
+      await untilAborted(beforeDial(), signal);
       const context = { ...dialContext, signal };
       const dialing = server.gossiped ? dialAnnounced(server, configuredHost, context) : dial(server, context);
       const { address, conn, greeting, encrypted } = await dialing;
@@ -261,13 +263,17 @@ function closeQuietly(conn: Deno.Conn | undefined): void {
   }
 }
 
-async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
-  if (isIP(hostname) !== 0) return;
-  // The system resolver cannot be aborted, so we only stop waiting for it.
+/** Stops waiting for work that cannot be aborted. */
+async function untilAborted(work: Promise<unknown>, signal: AbortSignal): Promise<void> {
   const ended = Promise.withResolvers<never>();
   using _ = onAbort(signal, () => ended.reject(signal.reason));
+  await Promise.race([ended.promise, work]);
+}
+
+async function resolveName(hostname: string, signal: AbortSignal): Promise<void> {
+  if (isIP(hostname) !== 0) return;
   try {
-    await Promise.race([ended.promise, lookup(hostname, { all: true })]);
+    await untilAborted(lookup(hostname, { all: true }), signal);
   } catch (cause) {
     throw new BusConnectError("dns", `Cannot connect to NATS: cannot resolve ${hostname}`, { cause });
   }

@@ -7,6 +7,8 @@ import { assert, assertEquals } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
 import { type Decoder, structureOf } from "../../contracts/codec.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX, NATS_SERVERS_MAX } from "../../contracts/limits.ts";
+import { calloutSettings } from "../../fleet/identity/callout_settings.ts";
+import { REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
 import { operatorConfig } from "../../operator/config.ts";
 import { updaterConfig } from "../../updater/config.ts";
 
@@ -35,6 +37,7 @@ for (
   const [file, before, decoder] of [
     ["configuration.md", "<!-- settings: updaterConfig -->", updaterConfig],
     ["configuration.md", "<!-- settings: operatorConfig -->", operatorConfig],
+    ["identity.md", "<!-- settings: calloutSettings -->", calloutSettings],
     ["agent.md", "## Configuration", agentConfig],
   ] as const
 ) {
@@ -43,6 +46,11 @@ for (
     assertEquals(documented(page, before).sort(), members(decoder).sort());
   });
 }
+
+Deno.test("docs/identity.md explains every reason for refusing a login", async () => {
+  const page = await Deno.readTextFile(new URL("identity.md", DOCS));
+  assertEquals(documented(page, "<!-- reasons -->"), [...REFUSAL_REASONS]);
+});
 
 Deno.test("docs/configuration.md has the limits of its settings", async () => {
   const page = await Deno.readTextFile(new URL("configuration.md", DOCS));

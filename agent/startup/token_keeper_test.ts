@@ -1,0 +1,95 @@
+import { assertEquals, assertRejects } from "@std/assert";
+import { TOKEN_RETRY_MAX_MS, TOKEN_WAIT_MS } from "../../contracts/limits.ts";
+import { BusConnectError } from "../../lib/bus/bus_error.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { silentLogger as log } from "../../lib/log.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
+import { TokenKeeper } from "./token_keeper.ts";
+
+const LIFETIME_MS = 3_600_000;
+
+async function device() {
+  const [clock, fileSystem] = [new FakeClock(), new MemoryFileSystem()];
+  await fileSystem.makeDirectory("/state", 0o700);
+  const issuer = { isDown: false, delayMs: 0, issued: 0 };
+  async function request() {
+    if (issuer.delayMs > 0) await clock.sleep(issuer.delayMs);
+    if (issuer.isDown) throw new Error("the issuer is down");
+    return { value: `token-${++issuer.issued}`, lifetimeMs: LIFETIME_MS };
+  }
+  const start = (owner = "a", directory = "/state") =>
+    new TokenKeeper({ request, store: { fileSystem, directory, owner }, clock, log, random: () => 0.5 });
+  return { clock, fileSystem, issuer, start };
+}
+
+async function attempt(keeper: TokenKeeper): Promise<string> {
+  await keeper.beforeLogin();
+  return keeper.token;
+}
+
+Deno.test("each new connection gets a new token, and failing attempts only now and then", async () => {
+  const { clock, start } = await device();
+  using keeper = start();
+  assertEquals(await attempt(keeper), "token-1");
+  keeper.onLogin();
+  assertEquals(await attempt(keeper), "token-2");
+  await clock.advance(TOKEN_RETRY_MAX_MS - 1);
+  assertEquals(await attempt(keeper), "token-2");
+  await clock.advance(1);
+  assertEquals(await attempt(keeper), "token-3");
+});
+
+Deno.test("a token is renewed before it expires, even if the clock jumps", async () => {
+  const { clock, start } = await device();
+  using keeper = start();
+  await attempt(keeper);
+  clock.setNowMs(0);
+  await clock.advance(0.6 * LIFETIME_MS);
+  assertEquals(keeper.token, "token-1");
+  await clock.advance(0.1 * LIFETIME_MS);
+  assertEquals([keeper.token, keeper.lockoutMs], ["token-2", null]);
+});
+
+Deno.test("while the issuer is down, the token is used until it expires and the lockout is announced", async () => {
+  const { clock, issuer, start } = await device();
+  using keeper = start();
+  const expiresMs = clock.nowMs() + LIFETIME_MS;
+  await attempt(keeper);
+  issuer.isDown = true;
+  await clock.advance(LIFETIME_MS - 1);
+  assertEquals([await attempt(keeper), keeper.lockoutMs], ["token-1", expiresMs]);
+  await clock.advance(1);
+  await assertRejects(() => attempt(keeper), BusConnectError, "the issuer is down");
+  issuer.isDown = false;
+  await clock.advance(TOKEN_RETRY_MAX_MS);
+  assertEquals([keeper.token, keeper.lockoutMs], ["token-2", null]);
+});
+
+Deno.test("a slow issuer delays a login only briefly", async () => {
+  const { clock, issuer, start } = await device();
+  using keeper = start();
+  await attempt(keeper);
+  keeper.onLogin();
+  issuer.delayMs = 2 * TOKEN_WAIT_MS;
+  assertEquals(await clock.advanceUntil(attempt(keeper), TOKEN_WAIT_MS), "token-1");
+  await clock.advance(TOKEN_WAIT_MS);
+  assertEquals(keeper.token, "token-2");
+});
+
+Deno.test("the stored token serves a restart of the same device, until it expires", async () => {
+  const { clock, fileSystem, issuer, start } = await device();
+  await attempt(start());
+  assertEquals((await fileSystem.stat("/state/access-token.json"))?.mode, 0o600);
+  issuer.isDown = true;
+  assertEquals(await attempt(start()), "token-1");
+  await assertRejects(() => attempt(start("b")), BusConnectError);
+  clock.setNowMs(clock.nowMs() + LIFETIME_MS);
+  await assertRejects(() => attempt(start()), BusConnectError);
+});
+
+Deno.test("a damaged or unwritable store prevents no login", async () => {
+  const { fileSystem, start } = await device();
+  await replaceFile(fileSystem, "/state/access-token.json", new Uint8Array(9), { mode: 0o600 });
+  assertEquals([await attempt(start()), await attempt(start("a", "/missing"))], ["token-1", "token-2"]);
+});

@@ -1,0 +1,58 @@
+import { assert, assertEquals } from "@std/assert";
+import { RECONNECT_SPREAD_MAX_MS } from "../../contracts/limits.ts";
+import { seededRandom } from "../../tests/fakes/seeded_random.ts";
+import { ReconnectPace } from "./reconnect_pace.ts";
+
+const BACKOFF = { minMs: 500, maxMs: 30_000, random: () => 1 };
+
+/** By default every pause is at its ceiling. */
+function deviceAmong(devices: number, random = BACKOFF.random): ReconnectPace {
+  const pace = new ReconnectPace({ deviceId: "a", backoff: { ...BACKOFF, random } });
+  for (const revision of [1_000_000, 1_000_000 + devices]) pace.onHeartbeat(revision);
+  return pace;
+}
+
+Deno.test("the first reconnect is spread by the size of the fleet", () => {
+  const spreads = [0, 5, 100, 1_000, 10_000, 100_000].map((devices) => deviceAmong(devices).reconnectMs("other", 1));
+  assertEquals(spreads, [500, 500, 500, 4_500, 45_000, RECONNECT_SPREAD_MAX_MS]);
+  assertEquals(deviceAmong(10_000).reconnectMs("expired", 1), 500);
+});
+
+Deno.test("a device pauses widely after a refused login, but not after being logged out", () => {
+  const pace = deviceAmong(5);
+  const pauses = (["refused", "refused", "other"] as const).map((cause) => pace.reconnectMs(cause, 1));
+  assertEquals(pauses, [500, 30_000, 2_000]);
+  pace.onConnected();
+  assertEquals(pace.reconnectMs("refused", 1), 500);
+  assertEquals(deviceAmong(0).retryMs("refused"), 30_000);
+  assertEquals(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF }).retryMs("refused"), 500);
+});
+
+Deno.test("a dead server of a cluster does not cost another spread", () => {
+  const pace = deviceAmong(10_000);
+  assertEquals([1, 2, 3, 4].map(() => pace.reconnectMs("other", 3)), [45_000, 1_000, 2_000, 45_000]);
+});
+
+Deno.test("neither an outage nor an emptied bucket distorts the estimate", () => {
+  const pace = deviceAmong(1_000);
+  pace.reconnectMs("other", 1);
+  pace.onConnected();
+  for (const revision of [9_000_000, 1, 2]) pace.onHeartbeat(revision);
+  const spreadMs = pace.reconnectMs("other", 1);
+  assert(spreadMs > 4_000 && spreadMs <= 4_500, `${spreadMs}`);
+});
+
+for (const outageMs of [0, 5_000, 600_000]) {
+  Deno.test(`10,000 devices return evenly after an outage of ${outageMs} ms`, () => {
+    const random = seededRandom(outageMs);
+    const perSecond: number[] = [];
+    for (let device = 0; device < 10_000; device++) {
+      const pace = deviceAmong(10_000, random);
+      let atMs = -outageMs;
+      while (atMs <= 0) atMs += pace.reconnectMs("other", 1);
+      const second = Math.floor(atMs / 1_000);
+      perSecond[second] = (perSecond[second] ?? 0) + 1;
+    }
+    assert(perSecond.length <= 45 && Math.max(...perSecond) < 300, perSecond.join());
+  });
+}

@@ -1,0 +1,99 @@
+/**
+ * The issuer's public keys. The last good set is kept for as long as the issuer is unreachable. The remote key set of
+ * `jose` would lock devices out after ten minutes of that, and for 30 s after a rotation.
+ *
+ * @module
+ */
+import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from "jose";
+import { object, parseJson } from "../../contracts/codec.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
+import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+import { pause, WakeUp } from "../../lib/async.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { askIssuer, issuerEndpoint, issuerUrl } from "../../lib/identity/issuer.ts";
+import type { Logger } from "../../lib/log.ts";
+
+export interface KeySet {
+  readonly find: JWTVerifyGetKey;
+  readonly ids: readonly (string | undefined)[];
+}
+
+/** @throws {Error} unless the document is a JSON Web Key Set with at least one key */
+export function keySet(document: unknown): KeySet {
+  const find = createLocalJWKSet(document as JSONWebKeySet);
+  const { keys } = document as JSONWebKeySet;
+  if (keys.length === 0) throw new Error("the key set is empty");
+  return { find, ids: keys.map(({ kid }) => kid) };
+}
+
+const discovery = object({ issuer: issuerUrl, jwks_uri: issuerUrl });
+
+export async function fetchKeySet({ caFile, issuer, jwksUrl }: TokenSettings, signal: AbortSignal): Promise<KeySet> {
+  async function get<T>(url: string, decode: (document: unknown, path: string) => T): Promise<T> {
+    try {
+      const { bytes, status } = await askIssuer({ url, caFile }, signal);
+      if (status !== 200) throw new Error(`HTTP ${status}`);
+      return decode(parseJson(bytes, { maxBytes: ISSUER_RESPONSE_MAX_BYTES }), "");
+    } catch (error) {
+      throw new Error(`Cannot read ${url}: ${errorText(error)}`);
+    }
+  }
+  if (jwksUrl !== undefined) return await get(jwksUrl, keySet);
+  const found = await get(issuerEndpoint(issuer, "/.well-known/openid-configuration"), discovery);
+  if (found.issuer !== issuer) {
+    throw new Error(`tokens.issuer: is ${issuer}, but the issuer calls itself ${found.issuer}`);
+  }
+  return await get(found.jwks_uri, keySet);
+}
+
+interface IssuerKeysOptions {
+  readonly fetch: (signal: AbortSignal) => Promise<KeySet>;
+  /** Used until the first fetch succeeds. */
+  readonly initial: KeySet | null;
+  readonly bounds: { readonly keysGapMs: number; readonly keysRefreshMs: number };
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class IssuerKeys {
+  readonly #options: IssuerKeysOptions;
+  readonly #wakeUp: WakeUp;
+  #current: KeySet | null;
+  #nextFetch = Promise.withResolvers<void>();
+
+  constructor(options: IssuerKeysOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+    this.#current = options.initial;
+  }
+
+  get current(): KeySet | null {
+    return this.#current;
+  }
+
+  /** Resolves when a fetch that starts after this call has succeeded or failed. */
+  refresh(): Promise<void> {
+    this.#wakeUp.wake();
+    return this.#nextFetch.promise;
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { bounds: { keysGapMs, keysRefreshMs }, clock, fetch, log } = this.#options;
+    while (!signal.aborted) {
+      const fetched = this.#nextFetch;
+      this.#nextFetch = Promise.withResolvers();
+      try {
+        this.#current = await fetch(signal);
+        log.state("keys", "fetched the issuer's keys", { keyIds: this.#current.ids });
+      } catch (error) {
+        const fields = { error: errorText(error), knownKeys: this.#current?.ids.length ?? 0 };
+        if (!signal.aborted) log.state("keys", "cannot fetch the issuer's keys", fields, "warn");
+      }
+      fetched.resolve();
+      await pause(clock, keysGapMs, signal);
+      await this.#wakeUp.pause(keysRefreshMs - keysGapMs, signal);
+    }
+    this.#nextFetch.resolve();
+  }
+}

@@ -1,0 +1,27 @@
+import { assertEquals } from "@std/assert";
+import { CALLOUT_BOUNDS as bounds } from "../../fleet/identity/callout_settings.ts";
+import { silentLogger as log } from "../../lib/log.ts";
+import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { IssuerKeys, keySet } from "./issuer_keys.ts";
+
+Deno.test("keys are fetched regularly and on demand, at a bounded rate, and outlast any outage", async () => {
+  const [clock, ending] = [new FakeClock(), new AbortController()];
+  let fetches = 0;
+  const fetch = async () => keySet({ keys: ++fetches > 3 ? [] : [{ kid: `key-${fetches}` }] });
+  const keys = new IssuerKeys({ fetch, initial: null, bounds, clock, log });
+  const running = keys.run(ending.signal);
+  await clock.advance(bounds.keysRefreshMs);
+  assertEquals(keys.current?.ids, ["key-2"]);
+
+  const demands = Promise.all(Array.from({ length: 100 }, () => keys.refresh()));
+  await clock.advance(bounds.keysGapMs - 1);
+  assertEquals(fetches, 2);
+  await clock.advanceUntil(demands, 1);
+  await clock.advance(10 * bounds.keysGapMs);
+  assertEquals(fetches, 3);
+
+  await clock.advance(24 * 3_600_000);
+  assertEquals(keys.current?.ids, ["key-3"]);
+  ending.abort();
+  await running;
+});

@@ -1,0 +1,102 @@
+/**
+ * The server's authorization requests and the callout's answers: NATS JWTs, sealed for the other side.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { decodeBytes, object, oneOf, optional, text } from "../../contracts/codec.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { CALLOUT_REQUEST_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { devicePermissions } from "../../contracts/subjects.ts";
+import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
+import type { Admission, Verdict } from "./verify_token.ts";
+
+export const LOGIN_SUBJECT = "$SYS.REQ.USER.AUTH";
+/** Carries the public key with which the server sealed a request. */
+export const SERVER_KEY_HEADER = "Nats-Server-Xkey";
+
+export interface CalloutKeys {
+  readonly signing: SigningKey;
+  readonly encryption: EncryptionKey;
+}
+
+export interface LoginRequest {
+  readonly serverId: string;
+  readonly serverKey: string;
+  /** The server makes one up for each login, so that an answer cannot be replayed. */
+  readonly userKey: string;
+  readonly token: string;
+  /** For the log only: the client chooses its own name. */
+  readonly client: { readonly address: string; readonly name: string };
+}
+
+const anyText = optional(text({ what: "text", minChars: 0, maxChars: CALLOUT_REQUEST_MAX_BYTES }));
+const nkey = text({ what: "a public nkey", maxChars: 56, pattern: /^[A-Z2-7]{56}$/ });
+
+const requestClaims = object({
+  sub: nkey,
+  nats: object({
+    type: oneOf(["authorization_request"]),
+    server_id: object({ id: nkey }),
+    user_nkey: nkey,
+    client_info: object({ host: anyText, name: anyText }),
+    connect_opts: object({ auth_token: anyText }),
+  }),
+});
+
+/**
+ * The request's signature is not checked: a server signs with a key that it makes up at each start, so anyone could.
+ * What vouches for a request is that no client may publish to {@link LOGIN_SUBJECT}.
+ *
+ * @throws {Error} if it is malformed or meant for other keys
+ */
+export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8Array, serverKey: string): LoginRequest {
+  if (sealed.length > CALLOUT_REQUEST_MAX_BYTES) throw new Error(`it has more than ${CALLOUT_REQUEST_MAX_BYTES} bytes`);
+  const jwt = encryption.open(sealed, serverKey);
+  if (jwt === null) {
+    throw new Error(`it is not encrypted for this callout: auth_callout.xkey must be ${encryption.publicKey}`);
+  }
+  const payload = Buffer.from(new TextDecoder().decode(jwt).split(".")[1] ?? "", "base64url");
+  const { nats, sub } = decodeBytes(requestClaims, payload, CALLOUT_REQUEST_MAX_BYTES);
+  if (sub !== signing.publicKey) {
+    throw new Error(`it asks for another signing key: auth_callout.issuer must be ${signing.publicKey}`);
+  }
+  const { host = "", name = "" } = nats.client_info;
+  return {
+    serverId: nats.server_id.id,
+    serverKey,
+    userKey: nats.user_nkey,
+    token: nats.connect_opts.auth_token ?? "",
+    client: { address: host, name: bounded(name, SHORT_TEXT_MAX_CHARS) },
+  };
+}
+
+/** A login ends up to this share of its token's remaining life early, so that a fleet is not logged out at once. */
+const EARLY_EXPIRY_SHARE = 0.1;
+
+function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: number): object {
+  const { publish, subscribe } = devicePermissions(deviceId);
+  return {
+    aud: "DEVICES",
+    // Without a name, nats-server 2.10 writes the whole token to its log.
+    name: deviceId,
+    exp: expiresS - Math.floor(Math.max(0, expiresS - nowS) * EARLY_EXPIRY_SHARE * random),
+    nats: { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 },
+  };
+}
+
+/** @param random In [0, 1) */
+export function sealAnswer(
+  { encryption, signing }: CalloutKeys,
+  { serverId, serverKey, userKey }: LoginRequest,
+  verdict: Verdict,
+  nowMs: number,
+  random: number,
+): Uint8Array {
+  const common = { sub: userKey, iat: Math.floor(nowMs / 1_000) };
+  const result = verdict.admitted
+    ? { jwt: signing.issue({ ...common, ...userClaims(verdict, common.iat, random) }) }
+    : { error: verdict.reason };
+  const nats = { type: "authorization_response", version: 2, ...result };
+  return encryption.seal(Buffer.from(signing.issue({ ...common, aud: serverId, nats })), serverKey);
+}

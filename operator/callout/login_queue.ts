@@ -1,0 +1,78 @@
+/**
+ * Waiting login requests, newest first.
+ *
+ * The server waits only so long for an answer. Once a backlog is longer than that, a callout that works in order
+ * answers nothing but requests that have timed out, and their retries keep it that way.
+ *
+ * @module
+ */
+import { CALLOUT_CONCURRENCY, CALLOUT_QUEUE_MAX_BYTES } from "../../contracts/limits.ts";
+import type { Clock } from "../../lib/deadline.ts";
+
+export interface Waiting {
+  readonly sizeBytes: number;
+  /** On the monotonic clock. */
+  readonly arrivedMs: number;
+}
+
+interface LoginQueueOptions<T> {
+  /** Must not reject. */
+  readonly handle: (request: T) => Promise<void>;
+  readonly onDrop: () => void;
+  readonly ageMaxMs: number;
+  readonly clock: Clock;
+}
+
+export class LoginQueue<T extends Waiting> {
+  readonly #options: LoginQueueOptions<T>;
+  readonly #waiting: T[] = [];
+  readonly #running = new Set<Promise<void>>();
+  #waitingBytes = 0;
+  #deferredBytes = 0;
+
+  constructor(options: LoginQueueOptions<T>) {
+    this.#options = options;
+  }
+
+  add(request: T): void {
+    this.#waiting.push(request);
+    this.#waitingBytes += request.sizeBytes;
+    while (this.#waitingBytes > CALLOUT_QUEUE_MAX_BYTES) {
+      this.#waitingBytes -= this.#waiting.shift()?.sizeBytes ?? 0;
+      this.#options.onDrop();
+    }
+    this.#work();
+  }
+
+  /** Sets a request aside until `ready` resolves. It holds up no other request meanwhile. */
+  addAfter(ready: Promise<void>, request: T): void {
+    if (this.#deferredBytes + request.sizeBytes > CALLOUT_QUEUE_MAX_BYTES) return this.#options.onDrop();
+    this.#deferredBytes += request.sizeBytes;
+    void ready.then(() => {
+      this.#deferredBytes -= request.sizeBytes;
+      this.add(request);
+    });
+  }
+
+  async idle(): Promise<void> {
+    while (this.#running.size > 0) await Promise.all(this.#running);
+  }
+
+  #work(): void {
+    const { ageMaxMs, clock, handle, onDrop } = this.#options;
+    while (this.#running.size < CALLOUT_CONCURRENCY) {
+      const request = this.#waiting.pop();
+      if (request === undefined) return;
+      this.#waitingBytes -= request.sizeBytes;
+      if (clock.monotonicMs() - request.arrivedMs > ageMaxMs) {
+        onDrop();
+        continue;
+      }
+      const running = handle(request).finally(() => {
+        this.#running.delete(running);
+        this.#work();
+      });
+      this.#running.add(running);
+    }
+  }
+}

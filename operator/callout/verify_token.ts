@@ -1,0 +1,95 @@
+/**
+ * Decides whether an access token admits a device, and which one.
+ *
+ * @module
+ */
+import { errors, type JWTPayload, jwtVerify, type JWTVerifyGetKey } from "jose";
+import { accepts } from "../../contracts/codec.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { ACCESS_TOKEN_MAX_CHARS, TOKEN_CLOCK_TOLERANCE_MS } from "../../contracts/limits.ts";
+import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+
+/** `docs/identity.md` says what to do about each. */
+export const REFUSAL_REASONS = [
+  "NoToken",
+  "MalformedToken",
+  "AlgorithmNotAllowed",
+  "UnknownKey",
+  "BadSignature",
+  "WrongIssuer",
+  "WrongAudience",
+  "Expired",
+  "NotYetValid",
+  "NotAuthorized",
+  "InvalidDeviceId",
+] as const;
+
+export type RefusalReason = (typeof REFUSAL_REASONS)[number];
+
+export interface Admission {
+  readonly admitted: true;
+  readonly deviceId: string;
+  readonly expiresS: number;
+}
+
+interface Refusal {
+  readonly admitted: false;
+  readonly reason: RefusalReason;
+  /** The token's `sub`, if its signature is valid. */
+  readonly subject?: string | undefined;
+}
+
+export type Verdict = Admission | Refusal;
+
+const CLAIM_REASONS: Readonly<Record<string, RefusalReason>> = {
+  iss: "WrongIssuer",
+  aud: "WrongAudience",
+  exp: "Expired",
+  nbf: "NotYetValid",
+};
+
+function refuse(reason: RefusalReason, claims?: JWTPayload): Refusal {
+  return { admitted: false, reason, subject: claims?.sub };
+}
+
+function refusalOf(error: unknown): Refusal {
+  if (error instanceof errors.JOSEAlgNotAllowed) return refuse("AlgorithmNotAllowed");
+  if (error instanceof errors.JWKSNoMatchingKey) return refuse("UnknownKey");
+  if (error instanceof errors.JWSSignatureVerificationFailed) return refuse("BadSignature");
+  if (error instanceof errors.JWTExpired || error instanceof errors.JWTClaimValidationFailed) {
+    return refuse(CLAIM_REASONS[error.claim] ?? "MalformedToken", error.payload);
+  }
+  return refuse("MalformedToken");
+}
+
+/** Zitadel gives roles as the keys of an object; most other issuers list them. */
+function grants(claim: unknown, value: string): boolean {
+  if (Array.isArray(claim)) return claim.includes(value);
+  if (typeof claim !== "object" || claim === null) return claim === value;
+  return Object.hasOwn(claim, value) && Boolean(Reflect.get(claim, value));
+}
+
+/** Never rejects. */
+export async function verifyToken(
+  token: string,
+  keys: JWTVerifyGetKey,
+  settings: TokenSettings,
+  nowMs: number,
+): Promise<Verdict> {
+  if (token === "") return refuse("NoToken");
+  if (token.length > ACCESS_TOKEN_MAX_CHARS) return refuse("MalformedToken");
+  const { algorithms = ["RS256"], audience, deviceIdClaim = "device_id", issuer, requiredClaim } = settings;
+  const time = { currentDate: new Date(nowMs), clockTolerance: TOKEN_CLOCK_TOLERANCE_MS / 1_000 };
+  let claims: JWTPayload;
+  try {
+    claims = (await jwtVerify(token, keys, { algorithms, audience, issuer, ...time })).payload;
+  } catch (error) {
+    return refusalOf(error);
+  }
+  // The expiry gets no tolerance, because the server has none.
+  const expiresS = Math.floor(claims.exp ?? 0);
+  if (!Number.isSafeInteger(expiresS) || expiresS * 1_000 <= nowMs) return refuse("Expired", claims);
+  if (!grants(claims[requiredClaim.name], requiredClaim.value)) return refuse("NotAuthorized", claims);
+  const deviceId = claims[deviceIdClaim];
+  return accepts(deviceIdFormat, deviceId) ? { admitted: true, deviceId, expiresS } : refuse("InvalidDeviceId", claims);
+}
