@@ -7,11 +7,18 @@
 import { artifactUrl } from "./agent_upgrade.ts";
 import { type Decoded, decodeError, type Decoder, flag, integer, list, object, optional, refined } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
-import { architecture, binaryForm, detail, sha256Hex, version } from "./formats.ts";
-import { ARTIFACT_MAX_BYTES, RELEASE_ARTIFACTS_MAX, RELEASE_PRIORITY_MAX } from "./limits.ts";
+import { architecture, binaryForm, detail, sha256Hex, shortText, version } from "./formats.ts";
+import {
+  ARTIFACT_MAX_BYTES,
+  IN_FLIGHT_MAX,
+  RELEASE_ARTIFACTS_MAX,
+  RELEASE_PRIORITY_MAX,
+  SOAK_MAX_S,
+} from "./limits.ts";
 import { parseOciReference } from "./oci_reference.ts";
 import { allowedGroups, targetSelector } from "./placement.ts";
 import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { rolloutStatus } from "./rollout.ts";
 import { described, withRules } from "./schema.ts";
 
 /** Decodes one artifact of a release. */
@@ -43,10 +50,24 @@ export const releaseSpecShape = object({
     optional(integer(-RELEASE_PRIORITY_MAX, RELEASE_PRIORITY_MAX)),
     { default: 0 },
   ),
+  soakSeconds: described(
+    "How long each canary must run the version without a restart. By default, for two more heartbeats.",
+    optional(integer(0, SOAK_MAX_S)),
+  ),
+  maxInFlight: described(
+    "How many online devices may upgrade at once. By default there is no limit.",
+    optional(integer(1, IN_FLIGHT_MAX)),
+  ),
+  acknowledgedHold: described(
+    "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl release proceed' does.",
+    optional(shortText),
+  ),
 });
 
 /** The spec of a release with its defaults filled in. */
-export type AgentReleaseSpec = Required<Decoded<typeof releaseSpecShape>>;
+export type AgentReleaseSpec =
+  & Decoded<typeof releaseSpecShape>
+  & Required<Pick<Decoded<typeof releaseSpecShape>, "revision" | "paused" | "priority">>;
 
 /** Decodes the spec of a release and fills its defaults in. */
 export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecShape, (spec, path) => {
@@ -72,6 +93,7 @@ export const agentReleaseStatus = object({
   lost: described("Targets that fell silent during an attempt.", integer(0)),
   ineligible: described("Targets without a matching artifact or capability.", integer(0)),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
+  rollout: described("The canaries' progress, and what holds the release.", optional(rolloutStatus)),
   conditions: optional(conditions),
   observedGeneration,
 });

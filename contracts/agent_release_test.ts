@@ -22,11 +22,18 @@ function pure(name: string, fn: () => void): void {
 }
 
 pure("release spec: strict in every field", () => {
-  const withExpressions = { ...spec, targetSelector: { ...spec.targetSelector, matchExpressions: [] } };
+  const rollout = { soakSeconds: 900, maxInFlight: 50, acknowledgedHold: "CanarySilent-1" };
+  const withExpressions = { ...spec, ...rollout, targetSelector: { ...spec.targetSelector, matchExpressions: [] } };
   assertStrictDecoder(agentReleaseSpec, withExpressions, { anything: ["targetSelector.matchExpressions"] });
 });
 
-pure("release status: strict in every field", () => assertStrictDecoder(agentReleaseStatus, release.status));
+pure("release status: strict in every field", () => {
+  const at = release.metadata.creationTimestamp;
+  const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
+  const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold };
+  const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress };
+  assertStrictDecoder(agentReleaseStatus, { ...release.status, rollout });
+});
 
 pure("release spec: defaults are filled in, and what was written stays", () => {
   const { revision: _, paused: __, priority: ___, ...minimal } = spec;

@@ -6,13 +6,15 @@
 import { bounded } from "../contracts/formats.ts";
 import type { PlacementRule } from "../contracts/placement.ts";
 import type { Condition } from "../contracts/resource.ts";
+import { HOLD_REASONS } from "../contracts/rollout.ts";
 import { TASK_RUN_REASONS } from "../contracts/task_run.ts";
 
 /** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */
 export const CONDITION_REASONS = {
   Accepted: ["Accepted", "MatchExpressionsUnsupported"],
   Ready: ["AllCurrent", "AllReady", "NotAllCurrent", "NotAllReady", "Placing", "NoTargets"],
-  Progressing: ["Upgrading", "Waiting", "Pending", "Placing", "Paused", "NothingLeft"],
+  Progressing: ["Upgrading", "Waiting", "Pending", "Placing", "Paused", "Held", "NothingLeft"],
+  Held: [...HOLD_REASONS, "NotHeld"],
   Degraded: ["DevicesFailed", "DevicesIneligible", "NoFailures"],
   Complete: [...TASK_RUN_REASONS, "WaitingForUpdaters", "Releasing"],
   Conflict: ["PriorityTie", "NoConflict"],

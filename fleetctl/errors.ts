@@ -21,6 +21,8 @@ export const EXIT = {
   refused: 6,
   badDocument: 7,
   artifactRefused: 8,
+  blocked: 9,
+  unfinished: 10,
   defect: EXIT_CODES.internal,
   // What a shell reports for SIGINT and SIGPIPE.
   interrupted: 130,
@@ -39,6 +41,8 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.refused, "login refused or permission denied"],
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
   [EXIT.artifactRefused, "a device would reject the artifact"],
+  [EXIT.blocked, "a release is held, paused or stuck, or a task has ended without meeting the condition"],
+  [EXIT.unfinished, "a wait timed out, or a release is still rolling out"],
   [EXIT.defect, "internal error (a bug in fleetctl)"],
   [EXIT.interrupted, "interrupted (143 for SIGTERM, 129 for SIGHUP)"],
   [EXIT.outputClosed, "the output pipe was closed"],

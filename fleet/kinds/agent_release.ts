@@ -12,7 +12,9 @@ import {
   artifactProblems,
   type ReleaseArtifact,
 } from "../../contracts/agent_release.ts";
+import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
+import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
 import {
   type Advice,
   type Cell,
@@ -53,7 +55,12 @@ spec:
     - {arch: x86_64, form: compiled, url: "https://…", sha256: "…", maxBytes: 104857600}
   allowedGroups: [production]                 # at least one
   targetSelector: {matchLabels: {site: lab}}  # {} selects all devices in those groups`,
-  commandFields: (stored) => ({ revision: stored?.revision ?? 1, paused: stored?.paused ?? false }),
+  commandFields: (stored) =>
+    defined({
+      revision: stored?.revision ?? 1,
+      paused: stored?.paused ?? false,
+      acknowledgedHold: stored?.acknowledgedHold,
+    }),
   specProblems: ({ artifacts }, path) => artifactProblems(artifacts, `${path}.artifacts`),
   applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings(spec, stored)],
 
@@ -92,6 +99,8 @@ const STATE_TONES = {
   NoTargets: "faint",
   Complete: "good",
   Paused: "busy",
+  Held: "bad",
+  Canaries: "busy",
   Upgrading: "busy",
   Waiting: "busy",
   Stuck: "bad",
@@ -105,6 +114,8 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   if (status.targets === 0) return "NoTargets";
   if (status.current === status.targets) return "Complete";
   if (spec.paused) return "Paused";
+  if (status.rollout?.hold !== undefined) return "Held";
+  if (status.rollout?.rule === "CanariesFirst" && status.rollout.openedAt === undefined) return "Canaries";
   if (status.upgrading > 0) return "Upgrading";
   return pendingCount(status) > 0 ? "Waiting" : "Stuck";
 }
@@ -170,7 +181,11 @@ function describe(release: AgentRelease, nowMs: number): Description {
 export function releaseAdvice(release: AgentRelease): Advice[] {
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
-  const advice = [...placementAdvice(release), ...failureAdvice(name, status)];
+  const advice = [
+    ...placementAdvice(release),
+    ...holdAdvice(name, status.rollout?.hold),
+    ...failureAdvice(name, status),
+  ];
   if (spec.paused && status.current !== status.targets) {
     advice.push({
       code: "Paused",
@@ -179,6 +194,26 @@ export function releaseAdvice(release: AgentRelease): Advice[] {
     });
   }
   return advice;
+}
+
+function holdAdvice(name: string, hold: RolloutHold | undefined): Advice[] {
+  if (hold === undefined) return [];
+  const look = `find the cause: fleetctl describe device ${hold.device ?? "NAME"}`;
+  const retry = `release a fixed version, or try this one again: fleetctl release retry ${name}`;
+  const steps: Readonly<Record<string, string[]>> = {
+    CanaryFailed: [look, retry],
+    CanaryRestarted: [`on ${hold.device}, see why the agent ended: journalctl -u fleet-agent`, retry],
+    CanaryIncapable: [look, "fix it, and the release continues by itself"],
+    CanaryWithdrawn: ["restore the device's groups and labels, and the release continues by itself"],
+    CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
+    NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
+    BrakeApplied: [`see the errors: fleetctl release devices ${name}`, "release a fixed version"],
+  } satisfies Record<HoldReason, string[]>;
+  return [{
+    code: hold.reason,
+    problem: `The release is held: ${hold.message}`,
+    steps: [...steps[hold.reason] ?? [], `or accept the risk and continue: fleetctl release proceed ${name}`],
+  }];
 }
 
 function placementAdvice(release: AgentRelease): Advice[] {

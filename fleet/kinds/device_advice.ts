@@ -220,6 +220,14 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
       return advise(code, `Release ${desiredRelease} is paused`, [
         `resume it: fleetctl release resume ${desiredRelease}`,
       ]);
+    case "WaitingForCanaries":
+    case "ReleaseHeld":
+    case "Queued": {
+      const why = { WaitingForCanaries: "waits for its canaries", ReleaseHeld: "is held", Queued: "has a maxInFlight" };
+      return advise(code, `Release ${desiredRelease} ${why[code]}, so this device has not started its upgrade`, [
+        `see its progress: fleetctl release status ${desiredRelease}`,
+      ]);
+    }
     case "NoDeviceInfo":
       return advise(code, "No agent has reported under this name", [CHECK_NAME]);
     case "Pending":

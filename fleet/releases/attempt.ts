@@ -124,6 +124,12 @@ export const DESIRED_REASONS = [
   "UpdaterTooOld",
   /** The release is paused. */
   "Paused",
+  /** The release's canaries have not passed yet. */
+  "WaitingForCanaries",
+  /** The release has stopped itself. */
+  "ReleaseHeld",
+  /** The device waits for one of the release's `maxInFlight` slots. */
+  "Queued",
 ] as const;
 /** One of {@link DESIRED_REASONS}. */
 export type DesiredReason = (typeof DESIRED_REASONS)[number];

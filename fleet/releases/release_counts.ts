@@ -40,6 +40,9 @@ const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
   UpdaterUnavailable: "ineligible",
   UpdaterTooOld: "ineligible",
   Paused: "pending",
+  WaitingForCanaries: "pending",
+  ReleaseHeld: "pending",
+  Queued: "pending",
 };
 
 type TargetFacts = Pick<DeviceStatus, "desiredRelease" | "desiredReason" | "quarantined" | "liveness">;

@@ -1,0 +1,73 @@
+/**
+ * The rollout of a release: the record that operators share, and its summary in the release's status.
+ *
+ * @module
+ */
+import { type Decoded, integer, list, object, oneOf, optional } from "./codec.ts";
+import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
+import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./limits.ts";
+import { described } from "./schema.ts";
+
+export const ROLLOUT_SCHEMA = 1;
+
+/** Why a release starts no more upgrades. If several canaries have a problem, the first reason in this list wins. */
+export const HOLD_REASONS = [
+  "CanaryFailed",
+  "CanaryRestarted",
+  "CanaryIncapable",
+  "CanaryWithdrawn",
+  "CanarySilent",
+  "NoCanaryOnline",
+  "BrakeApplied",
+] as const;
+export type HoldReason = (typeof HOLD_REASONS)[number];
+
+const rolloutHold = object({
+  id: described("Copy it to spec.acknowledgedHold to let the release proceed.", shortText),
+  reason: described("The reason of the Held condition.", reason),
+  device: described("The first canary with this problem.", optional(deviceId)),
+  message: described("What happened.", detail),
+});
+export type RolloutHold = Decoded<typeof rolloutHold>;
+
+const shared = {
+  identity: described("Digest of version, revision and artifact digests. A new one starts a new rollout.", sha256Hex),
+  rule: described(
+    "Frozen once it is not Undecided. Unguarded means that an operator without canaries and brake began the release.",
+    oneOf(["Undecided", "CanariesFirst", "AllAtOnce", "Unguarded"]),
+  ),
+  startedAt: described("When the operator first saw this identity.", instant),
+  openedAt: described("Since when devices other than canaries may upgrade.", optional(instant)),
+  canaries: described("How many canaries were chosen.", integer(0)),
+  canariesPassed: described("Canaries that have run the version for the whole soak.", integer(0)),
+  hold: described("Why no new upgrade starts, if the release is held.", optional(rolloutHold)),
+};
+
+/** Decodes `status.rollout` of a release. Its size does not depend on the fleet's. */
+export const rolloutStatus = object(shared);
+export type RolloutStatus = Decoded<typeof rolloutStatus>;
+
+const canary = object({
+  id: deviceId,
+  /** The agent process that was first seen running the version, and since when, by the broker's clock. */
+  soak: optional(object({ process: integer(0), since: instant })),
+});
+export type Canary = Decoded<typeof canary>;
+
+/** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
+export const rolloutRecord = object({
+  schema: integer(1, ROLLOUT_SCHEMA),
+  releaseUid: uuid,
+  ...shared,
+  /** The canaries that must pass. Empty once the rollout is open. */
+  members: list(canary, ROLLOUT_CANARIES_MAX),
+  /** The devices that hold one of the `maxInFlight` slots. */
+  inFlight: list(deviceId, IN_FLIGHT_MAX),
+  /** The release identities whose results the brake counts, newest last. */
+  attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
+  /** When a hold was last acknowledged. The brake ignores earlier results. */
+  proceededAt: optional(instant),
+  /** How many attempts had ended when the brake was last judged to apply. */
+  brakedAfter: optional(integer(0)),
+});
+export type RolloutRecord = Decoded<typeof rolloutRecord>;
