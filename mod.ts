@@ -88,6 +88,7 @@ export * from "./contracts/readiness.ts";
 export * from "./contracts/resource.ts";
 export * from "./contracts/system_upgrade.ts";
 export * from "./contracts/task_run.ts";
+export * from "./contracts/task_schedule.ts";
 export * from "./contracts/updater_protocol.ts";
 export { workloadProblems } from "./contracts/workload_rules.ts";
 

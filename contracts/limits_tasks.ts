@@ -96,3 +96,22 @@ export const DEADLINE_SETTLE_MS = 2_000;
 export const ORPHAN_SETTLE_MS = 30_000;
 /** Interval between checks of an ended run's remaining intents, in ms; a result triggers one sooner. */
 export const ENDED_RUN_LOOK_MS = 60 * MINUTE_S * 1_000;
+
+// ---- Schedules ----
+
+/** Maximum length of a cron expression, in characters: enough to list every hour, month and weekday. */
+export const CRON_MAX_CHARS = 128;
+/** How late a tick may still get its run, in percent of the time from it to the next tick. */
+export const TICK_LATE_MAX_PERCENT = 25;
+/** Upper limit of that delay, in ms: a quarter of a week would move a night's upgrade into the working day. */
+export const TICK_LATE_MAX_MS = 3 * 60 * MINUTE_S * 1_000;
+/** How late a request to run now may still get its run, in ms: long enough to outlast a dead operator's claim. */
+export const RUN_REQUEST_LATE_MAX_MS = 10 * MINUTE_S * 1_000;
+/** How long only one operator may create a schedule's next run, in ms: well above the time limit of a store write. */
+export const RUN_CLAIM_MS = 4 * MINUTE_S * 1_000;
+/** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */
+export const SCHEDULE_LOOK_MS = MINUTE_S * 1_000;
+/** Ended runs kept per schedule, so that the store does not fill up. Older ones remain in the task history. */
+export const SCHEDULE_RUNS_KEPT = 30;
+/** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */
+export const TICK_OVERDUE_MS = 5 * MINUTE_S * 1_000;

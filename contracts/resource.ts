@@ -13,7 +13,7 @@ import { described, keyedBy } from "./schema.ts";
 export const API_VERSION = "fleet.nationtech.io/v1alpha1";
 
 /** Kinds of resources. */
-export const RESOURCE_KINDS = ["Device", "AgentRelease", "FleetDeployment", "TaskRun"] as const;
+export const RESOURCE_KINDS = ["Device", "AgentRelease", "FleetDeployment", "TaskRun", "TaskSchedule"] as const;
 /** One of {@link RESOURCE_KINDS}. */
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 

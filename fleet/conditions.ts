@@ -11,7 +11,7 @@ import { TASK_RUN_REASONS } from "../contracts/task_run.ts";
 
 /** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */
 export const CONDITION_REASONS = {
-  Accepted: ["Accepted", "MatchExpressionsUnsupported"],
+  Accepted: ["Accepted", "MatchExpressionsUnsupported", "InvalidSchedule"],
   Ready: ["AllCurrent", "AllReady", "NotAllCurrent", "NotAllReady", "Placing", "NoTargets"],
   Progressing: ["Upgrading", "Waiting", "Pending", "Placing", "Paused", "Held", "NothingLeft"],
   Held: [...HOLD_REASONS, "NotHeld"],

@@ -160,7 +160,7 @@ Deno.test("fleetctl accepts every name of every kind, and suggests one for a typ
   }
   assert(
     (await usageOf("get deplyoments")).includes(
-      "use devices, releases, deployments or tasks; did you mean deployments?",
+      "use devices, releases, deployments, tasks or schedules; did you mean deployments?",
     ),
   );
   assert((await usageOf("deployment devices web --phase faild")).includes("did you mean failed?"));

@@ -23,6 +23,7 @@ import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import type { OperatorContext } from "./runtime/context.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
 import { PACING, type Reconcile, WorkQueue } from "./runtime/work_queue.ts";
+import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
 
 /** The dependencies and settings of an {@link Operator}. */
@@ -47,6 +48,7 @@ export class Operator {
   readonly #devices: Devices;
   readonly #deployments: Deployments;
   readonly #tasks: Tasks;
+  readonly #schedules: Schedules;
   readonly #sweeper: Sweeper;
 
   constructor(options: OperatorOptions) {
@@ -73,6 +75,7 @@ export class Operator {
     const deployments = new DeploymentCache(clock);
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
+    this.#schedules = new Schedules(context);
     const isCurrent = () => this.notReady === null;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({
@@ -133,7 +136,7 @@ export class Operator {
 
   #resume(): void {
     for (const queue of this.#queues) queue.resume();
-    for (const controller of [this.#devices, this.#deployments, this.#tasks]) controller.resync();
+    for (const controller of [this.#devices, this.#deployments, this.#tasks, this.#schedules]) controller.resync();
   }
 
   #addQueue(what: string, handle: Reconcile): WorkQueue {

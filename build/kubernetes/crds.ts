@@ -69,6 +69,21 @@ const KUBECTL: Readonly<Record<ResourceKind, { shortName: string; columns: Colum
     },
     wide: { Deadline: ".status.expiresAt", "Last error": ".status.lastError" },
   },
+  TaskSchedule: {
+    shortName: "fsched",
+    columns: {
+      Schedule: ".status.cron",
+      Accepted: condition("Accepted", "status"),
+      Suspend: ".spec.suspend",
+      Next: ".status.nextTick",
+      "Last run": ".status.lastRun.phase",
+    },
+    wide: {
+      Task: ".status.lastRun.name",
+      "Last skipped": ".status.lastSkipped.dueAt",
+      Why: ".status.lastSkipped.reason",
+    },
+  },
 };
 
 function printerColumns(kind: ResourceKind, schema: Schema) {

@@ -12,12 +12,14 @@ import { DEVICE_KIND } from "./device.ts";
 import { DEPLOYMENT_KIND } from "./fleet_deployment.ts";
 import type { KindDefinition } from "./kind.ts";
 import { TASK_KIND } from "./task_run.ts";
+import { SCHEDULE_KIND } from "./task_schedule.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
   Device: DEVICE_KIND,
   AgentRelease: RELEASE_KIND,
   FleetDeployment: DEPLOYMENT_KIND,
   TaskRun: TASK_KIND,
+  TaskSchedule: SCHEDULE_KIND,
 };
 
 /** Every lower-case word that selects a kind on the command line. */
@@ -26,7 +28,7 @@ export function namesOfKind(kind: ResourceKind): string[] {
   return [...new Set([plural, singular, `${kind.toLowerCase()}s`, kind.toLowerCase(), ...aliases])];
 }
 
-/** `devices, releases, deployments or tasks` */
+/** `devices, releases, deployments, tasks or schedules` */
 export function kindsText(number: "singular" | "plural"): string {
   const words = RESOURCE_KINDS.map((kind) => KINDS[kind][number]);
   return `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`;

@@ -11,6 +11,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 
 /** The stored resource of each kind. */
 export interface ResourceOf {
@@ -18,6 +19,7 @@ export interface ResourceOf {
   readonly AgentRelease: AgentRelease;
   readonly FleetDeployment: FleetDeployment;
   readonly TaskRun: TaskRun;
+  readonly TaskSchedule: TaskSchedule;
 }
 
 /** What a writer supplies. The store assigns the uid, versions and times. */

@@ -110,6 +110,7 @@ const STATUS_WRITES: Readonly<Record<ResourceKind, string>> = {
   AgentRelease: "writeReleaseStatus",
   FleetDeployment: "writeDeploymentStatus",
   TaskRun: "writeRunStatus",
+  TaskSchedule: "writeScheduleStatus",
 };
 
 const DELETIONS: Readonly<Partial<Record<BucketName, string>>> = {

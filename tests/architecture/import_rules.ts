@@ -23,6 +23,7 @@ const CONTRACTS_BUILTINS: Readonly<Record<string, readonly string[]>> = {
 /** The packages that each part of the product may import; a part that is not listed may import none. */
 const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]])[] = [
   ["lib/bus/", ["npm:@nats-io/", "npm:tweetnacl"]],
+  ["fleet/schedules/", ["npm:croner"]],
   ["operator/callout/", ["npm:jose"]],
   ["fleetctl/", ["npm:commander", "npm:yaml"]],
   ["fleetctl/nats/", ["npm:@peculiar/x509", "npm:reflect-metadata"]],

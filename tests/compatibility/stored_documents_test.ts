@@ -60,9 +60,9 @@ async function diskWith(release: StoredRelease, name: string, path: string) {
 for (const release of STORED_RELEASES) {
   const entries = await release.entries();
 
-  Deno.test(`stored by ${release.name}: resources of every kind that there is today`, () => {
+  Deno.test(`stored by ${release.name}: resources of every kind that it had`, () => {
     const kinds = entries.filter(({ bucket }) => bucket === BUCKETS.resources).map(({ document }) => document["kind"]);
-    assertEquals([...new Set(kinds)].sort(), [...RESOURCE_KINDS].sort());
+    assertEquals([...new Set(kinds)].sort(), ["AgentRelease", "Device", "FleetDeployment", "TaskRun"]);
   });
 
   for (const name of new Set(entries.map(({ bucket }) => bucket))) {

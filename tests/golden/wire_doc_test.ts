@@ -46,6 +46,7 @@ import {
   taskRunSpec,
   taskRunStatus,
 } from "../../contracts/task_run.ts";
+import { taskScheduleSpec, taskScheduleStatus } from "../../contracts/task_schedule.ts";
 import {
   attemptOutcome,
   DURABLE_PHASES,
@@ -84,6 +85,8 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   taskPlanManifest,
   taskRunSpec,
   taskRunStatus,
+  taskScheduleSpec,
+  taskScheduleStatus,
   updaterRefusal,
   updaterState,
 };
@@ -92,7 +95,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
 const WITHOUT_STRUCTURE = ["updaterRequest", "updaterResponse"];
 
 /** Members whose own members have a table of their own. */
-const ELSEWHERE = new Set(["transaction.status", "systemUpgrade", "spec", "conditions", "podmanV0"]);
+const ELSEWHERE = new Set(["transaction.status", "systemUpgrade", "spec", "template", "conditions", "podmanV0"]);
 
 const page = await readWirePages();
 

@@ -1,0 +1,166 @@
+/**
+ * Decides what a schedule does next. See docs/decisions/0029-schedules-and-holds.md.
+ *
+ * A run takes three writes: a claim in the schedule's status, the run, and the status that records it. The claim is a
+ * compare-and-set and only its writer creates the run, so operators that disagree about what is due cannot both act.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { RUN_CLAIM_MS, RUN_REQUEST_LATE_MAX_MS } from "../../contracts/limits.ts";
+import type { StoredMetadata } from "../../contracts/resource.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
+import { age } from "../display/format.ts";
+import { readTicks, type Ticks } from "./ticks.ts";
+
+/** A tick, or a request to run now. */
+interface Trigger {
+  readonly dueAt: string;
+  readonly manual: boolean;
+}
+
+type Draft = { -readonly [K in keyof TaskScheduleStatus]?: TaskScheduleStatus[K] | undefined };
+
+export interface SchedulePlan {
+  readonly status: TaskScheduleStatus;
+  /** The name of the run to create, if and only if writing the status succeeds. */
+  readonly create: string | undefined;
+  /** When something is next due; `Infinity` if never. */
+  readonly againAtMs: number;
+}
+
+/** Keeps a run's name within the 63 characters that fit into a label or a table. */
+const NAME_PREFIX_CHARS = 29;
+
+const iso = (ms: number) => new Date(ms).toISOString();
+const latestMs = (...times: (string | undefined)[]) => Math.max(...times.map((time) => time ? Date.parse(time) : 0));
+
+/** `nightly-3f2a9c1e-202601310200`. The UID sets it apart from the runs of a deleted schedule of the same name. */
+export function runName({ name, uid }: StoredMetadata, { dueAt, manual }: Trigger): string {
+  const digits = dueAt.replaceAll(/[^0-9]/g, "");
+  const prefix = name.slice(0, NAME_PREFIX_CHARS).replace(/[.-]+$/, "");
+  return `${prefix}-${uid.slice(0, 8)}-${manual ? `manual-${digits}` : digits.slice(0, 12)}`;
+}
+
+/** The name of the run that is active or about to be created. */
+export function openRunName({ metadata, status }: TaskSchedule): string | undefined {
+  if (status?.claim !== undefined) return runName(metadata, status.claim);
+  return status?.lastRun?.completedAt === undefined ? status?.lastRun?.name : undefined;
+}
+
+/** The request that has been neither run nor skipped. One that came along in a copied manifest does not count. */
+export function openRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
+  const { runRequestedAt = "" } = spec;
+  return runRequestedAt >= metadata.creationTimestamp && runRequestedAt > (lastRequest ?? "")
+    ? runRequestedAt
+    : undefined;
+}
+
+/**
+ * @param run The run that {@link openRunName} names, or null. Read it from the store after reading the clock: only then
+ *   does its absence prove that an expired claim came to nothing
+ */
+export function planSchedule(schedule: TaskSchedule, run: TaskRun | null, nowMs: number): SchedulePlan {
+  const { metadata, spec, status: stored } = schedule;
+  const status: Draft = { ...stored, observedGeneration: metadata.generation };
+  followRun(status, run, nowMs);
+  const wasClaimed = status.claim !== undefined;
+
+  const { problem, ticks: parsed } = readTicks(spec.schedule);
+  const accepted: ConditionInput = problem === undefined
+    ? acceptedCondition(spec.template, "schedule")
+    : { type: "Accepted", status: "False", reason: "InvalidSchedule", message: problem.message };
+  status.conditions = nextConditions(stored?.conditions, [accepted], nowMs, metadata.generation);
+  const ticks = accepted.status === "True" ? parsed : undefined;
+  if (status.cron !== ticks?.cron) {
+    // Moving a schedule to an hour ago must not start a run.
+    status.since = stored === undefined && metadata.generation === 1 ? metadata.creationTimestamp : iso(nowMs);
+    status.cron = ticks?.cron;
+  }
+
+  let nextMs = Infinity;
+  if (ticks !== undefined) {
+    // A tick that no operator saw before the schedule was resumed may well have passed while it was suspended.
+    const wasSuspended = stored !== undefined && stored.nextTick === undefined;
+    handleTick(status, ticks, spec.suspend === true || wasSuspended, nowMs);
+    const dueAt = openRequest(schedule, status.lastRequest);
+    if (dueAt !== undefined && Date.parse(dueAt) <= nowMs) {
+      claimOrSkip(status, { dueAt, manual: true }, RUN_REQUEST_LATE_MAX_MS, nowMs);
+    }
+    nextMs = ticks.after(latestMs(iso(nowMs), status.since, status.lastTick));
+  }
+  status.nextTick = spec.suspend || nextMs === Infinity ? undefined : iso(nextMs);
+  const dueMs = [nextMs, latestMs(status.claim?.expiresAt), latestMs(spec.runRequestedAt)];
+  return {
+    status: defined(status),
+    create: wasClaimed ? undefined : status.claim && runName(metadata, status.claim),
+    againAtMs: Math.min(...dueMs.filter((ms) => ms > nowMs)),
+  };
+}
+
+/** Settles the claim, or updates the record of the active run. */
+function followRun(status: Draft, run: TaskRun | null, nowMs: number): void {
+  const { claim, lastRun } = status;
+  if (claim !== undefined) {
+    if (run === null && nowMs < Date.parse(claim.expiresAt)) return;
+    // Without a run, the trigger is open again.
+    status.claim = undefined;
+    if (run === null) return;
+    markHandled(status, claim);
+    status.lastRun = runRecord(run, claim, nowMs);
+  } else if (lastRun !== undefined && lastRun.completedAt === undefined) {
+    status.lastRun = run === null
+      ? { ...lastRun, phase: "Deleted", completedAt: iso(nowMs) }
+      : runRecord(run, lastRun, nowMs);
+  }
+}
+
+function runRecord({ metadata, spec, status }: TaskRun, { dueAt, manual }: Trigger, nowMs: number): Draft["lastRun"] {
+  const phase = status?.phase ?? "Planning";
+  const expiresAt = iso(Date.parse(metadata.creationTimestamp) + spec.deadlineSeconds * 1_000);
+  const end = isTerminalRun(phase) &&
+    defined({ reason: status?.reason, completedAt: status?.completedAt ?? iso(nowMs) });
+  return { name: metadata.name, dueAt, manual, phase, expiresAt, ...end };
+}
+
+function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: number): void {
+  const handledMs = latestMs(status.since, status.lastTick);
+  const tickMs = ticks.latest(handledMs, nowMs);
+  if (tickMs === undefined) return;
+  const tick = { dueAt: iso(tickMs), manual: false };
+  // The claimed tick may yet get its run, so it is not called skipped.
+  if (status.claim?.manual === false && status.claim.dueAt === tick.dueAt) return;
+  if (isSuspended) return skip(status, tick, "Suspended", "the schedule was suspended");
+  const missedMs = status.claim === undefined ? ticks.latest(handledMs, tickMs - 1) : undefined;
+  if (missedMs !== undefined) {
+    skip(status, { dueAt: iso(missedMs), manual: false }, "TooLate", "no operator could start it before the next tick");
+  }
+  claimOrSkip(status, tick, ticks.lateMaxMs(tickMs), nowMs);
+}
+
+/** Does neither while the outcome depends on a claim, or on an expired run that is about to be marked as failed. */
+function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: number): void {
+  if (status.claim !== undefined) return;
+  const { dueAt } = trigger;
+  const { lastRun } = status;
+  // Judged as of the due time, so that a late operator decides as a punctual one would have.
+  if (lastRun !== undefined && dueAt < lastRun.expiresAt && dueAt < (lastRun.completedAt ?? lastRun.expiresAt)) {
+    skip(status, trigger, "RunActive", `task ${lastRun.name} was still active`);
+  } else if (nowMs - Date.parse(dueAt) > lateMaxMs) {
+    skip(status, trigger, "TooLate", `no operator could start it within ${age(lateMaxMs)}`);
+  } else if (lastRun === undefined || lastRun.completedAt !== undefined) {
+    status.claim = { ...trigger, expiresAt: iso(nowMs + RUN_CLAIM_MS) };
+  }
+}
+
+function skip(status: Draft, trigger: Trigger, reason: SkipReason, message: string): void {
+  markHandled(status, trigger);
+  status.lastSkipped = { ...trigger, reason, message };
+}
+
+function markHandled(status: Draft, { dueAt, manual }: Trigger): void {
+  const mark = manual ? "lastRequest" : "lastTick";
+  status[mark] = iso(latestMs(status[mark], dueAt));
+}

@@ -1,0 +1,117 @@
+/**
+ * The schedule controller. Its informers only say when to look: it decides on direct reads, because a cache that has
+ * not seen a run yet would allow a second one.
+ *
+ * @module
+ */
+import { RUN_CLAIM_MS, SCHEDULE_LOOK_MS, SCHEDULE_RUNS_KEPT } from "../../contracts/limits.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { openRunName, planSchedule } from "../../fleet/schedules/schedule_plan.ts";
+import { storeSource } from "../../fleet/stores/store_source.ts";
+import type { OperatorContext, Queue } from "../runtime/context.ts";
+import { wasObserved } from "../runtime/observe.ts";
+
+export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {
+  readonly store: Pick<OperatorContext["store"], "create" | "delete" | "get" | "replaceStatus" | "watch">;
+  readonly time: Pick<OperatorContext["time"], "nowMs">;
+}
+
+export class Schedules {
+  readonly #options: SchedulesOptions;
+  readonly #queue: Queue;
+  readonly #schedules = new Map<string, TaskSchedule>();
+  /** The names of the schedules, by UID. */
+  readonly #names = new Map<string, string>();
+  /** The schedule's UID, by the name of its run. */
+  readonly #owners = new Map<string, string>();
+  /** By the schedule's UID, then by name. */
+  readonly #runs = new Map<string, Map<string, TaskRun>>();
+
+  constructor(options: SchedulesOptions) {
+    const { inform, queue, store } = this.#options = options;
+    this.#queue = queue("schedule", (name) => this.#reconcile(name));
+    inform(storeSource(store, "TaskSchedule"), {
+      cachedKeys: () => new Set(this.#schedules.keys()),
+      onPut: ({ key, resource }) => this.#onSchedule(key, resource),
+      onDelete: (name) => this.#onSchedule(name, undefined),
+    });
+    inform(storeSource(store, "TaskRun"), {
+      cachedKeys: () => new Set(this.#owners.keys()),
+      onPut: ({ key, resource }) => this.#onRun(key, resource),
+      onDelete: (name) => this.#onRun(name, undefined),
+    });
+  }
+
+  /** Enqueues every schedule after an outage. */
+  resync(): void {
+    for (const name of this.#schedules.keys()) this.#queue.add(name);
+  }
+
+  #onSchedule(name: string, schedule: TaskSchedule | undefined): void {
+    const before = this.#schedules.get(name)?.metadata;
+    if (before !== undefined) this.#names.delete(before.uid);
+    if (schedule === undefined) this.#schedules.delete(name);
+    else {
+      this.#schedules.set(name, schedule);
+      this.#names.set(schedule.metadata.uid, name);
+    }
+    const isSameSpec = before?.uid === schedule?.metadata.uid && before?.generation === schedule?.metadata.generation;
+    this.#queue.addAfter(name, isSameSpec ? this.#options.foreignWriteSettleMs : 0);
+  }
+
+  #onRun(name: string, run: TaskRun | undefined): void {
+    const previousUid = this.#owners.get(name) ?? "";
+    this.#owners.delete(name);
+    const siblings = this.#runs.get(previousUid);
+    if (siblings?.delete(name) && siblings.size === 0) this.#runs.delete(previousUid);
+    const uid = run?.metadata.labels?.[SCHEDULE_UID_LABEL];
+    if (run !== undefined && uid !== undefined) {
+      this.#owners.set(name, uid);
+      this.#runs.set(uid, (this.#runs.get(uid) ?? new Map()).set(name, run));
+    }
+    const schedule = this.#names.get(uid ?? previousUid);
+    if (schedule !== undefined) this.#queue.add(schedule);
+  }
+
+  async #reconcile(name: string): Promise<number | null> {
+    const { foreignWriteSettleMs, log, store, time } = this.#options;
+    const schedule = await store.get("TaskSchedule", name);
+    if (schedule === null) return null;
+    const nowMs = time.nowMs();
+    const open = openRunName(schedule);
+    const run = open === undefined ? null : await store.get("TaskRun", open);
+    const { againAtMs, create, status } = planSchedule(schedule, run, nowMs);
+    if (!sameJson(schedule.status, status)) {
+      const written = await store.replaceStatus("TaskSchedule", name, status, schedule.metadata.resourceVersion);
+      if (!written.ok && !wasObserved(written)) return foreignWriteSettleMs;
+      if (written.ok && !sameJson(schedule.status?.lastSkipped, status.lastSkipped)) {
+        log.info("run skipped", {
+          schedule: name,
+          dueAt: status.lastSkipped?.dueAt,
+          reason: status.lastSkipped?.reason,
+        });
+      }
+    }
+    // The second half of the claim is left for the write to arrive.
+    if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
+      const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
+      const created = await store.create("TaskRun", { name: create, labels, spec: schedule.spec.template });
+      if (created.ok) log.info("run created", { schedule: name, run: create });
+      if (!wasObserved(created)) return 0;
+    }
+    await this.#prune(schedule);
+    return Math.min(againAtMs - time.nowMs(), SCHEDULE_LOOK_MS);
+  }
+
+  async #prune({ metadata }: TaskSchedule): Promise<void> {
+    const ended = [...this.#runs.get(metadata.uid)?.values() ?? []]
+      .filter(({ status }) => status !== undefined && isTerminalRun(status.phase))
+      .map((run) => run.metadata)
+      .sort((a, b) => a.creationTimestamp < b.creationTimestamp ? 1 : -1);
+    for (const { name, resourceVersion } of ended.slice(SCHEDULE_RUNS_KEPT)) {
+      await this.#options.store.delete("TaskRun", name, resourceVersion);
+    }
+  }
+}
