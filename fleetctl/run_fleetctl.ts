@@ -20,6 +20,7 @@ import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
 import { addRelease } from "./commands/release.ts";
 import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
+import { addSchedule } from "./commands/schedule.ts";
 import { addTask } from "./commands/task.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
@@ -38,6 +39,7 @@ const COMMANDS = [
   addRelease,
   addDeployment,
   addTask,
+  addSchedule,
   addArtifact,
 ];
 

@@ -32,8 +32,8 @@ Examples:
   fleetctl apply -f fleet/    all .yaml, .yml and .json files in the folder
   fleetctl get device device-1 -o yaml | sed 's/staging/production/' | fleetctl apply -f -
 
-All documents are validated before any is applied. A document replaces the whole spec, except that revision,
-paused and confirmedAt keep their stored values if omitted. So does metadata.labels. Only new tasks need
+All documents are validated before any is applied. A document replaces the whole spec, except that fields set by
+commands (such as paused or suspend) and metadata.labels keep their stored values if omitted. Only new tasks need
 confirmation; everything else takes effect immediately, so preview it with --dry-run.
 
 Example manifests:
@@ -95,9 +95,11 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
 
 async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {
   const { terminal } = context;
-  const { results, impact, tasks } = previewApply(inputs, await readFleet(RESOURCE_KINDS, context));
-  if (output === "json") await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks } }));
-  else await terminal.out(renderPreview(results, impact, terminal.paint, tasks));
+  const before = await readFleet(RESOURCE_KINDS, context);
+  const { results, impact, tasks, schedules } = previewApply(inputs, before, context.fleet.nowMs());
+  if (output === "json") {
+    await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
+  } else await terminal.out(renderPreview(results, impact, terminal.paint, tasks, schedules));
   for (const result of results) await printWarnings(result, terminal);
 }
 

@@ -48,3 +48,10 @@ export function taskRun(changes: RunChanges = {}): TaskRun {
 export function waveCounts(counts: Partial<WaveCounts> = {}): WaveCounts {
   return { targets: 0, released: 0, succeeded: 0, failed: 0, ...counts };
 }
+
+/** The status of a run that succeeded on one device. */
+export function endedStatus(atMs: number): TaskRunStatus {
+  const counts = { targets: 1, canaries: 0, released: 1, succeeded: 1, failed: 0, incapable: 0 };
+  const at = new Date(atMs).toISOString();
+  return { phase: "Complete", reason: "AllSucceeded", ...counts, completedAt: at, expiresAt: at };
+}

@@ -25,7 +25,14 @@ import {
 } from "./impact.ts";
 import { type ApplyResult, planApply } from "./plan.ts";
 import { newBinaries, refuseRebuiltVersions } from "./rebuilt_version.ts";
-import { earlyFailure, previewRun, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
+import {
+  earlyFailure,
+  previewRun,
+  previewSchedule,
+  renderTaskPreview,
+  type ScheduleImpact,
+  type TaskImpact,
+} from "./task_preview.ts";
 
 export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
 
@@ -33,7 +40,7 @@ export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
 const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
 
 /** @throws {FleetError} `E_CONFLICT` wherever a real `apply` would */
-export function previewApply(inputs: readonly ManifestInput[], before: FleetState) {
+export function previewApply(inputs: readonly ManifestInput[], before: FleetState, nowMs = Date.now()) {
   const releases = ofKind(before, "AgentRelease");
   refuseRebuiltVersions(newBinaries(inputs, releases), releases, ofKind(before, "Device"));
   const resources = new Map(before.map((resource) => [qualifiedName(resource.kind, resource.metadata.name), resource]));
@@ -51,7 +58,11 @@ export function previewApply(inputs: readonly ManifestInput[], before: FleetStat
     if (input.kind !== "TaskRun" || results[index]?.action !== "created") return [];
     return [{ task: input.name, ...previewRun(input.spec, ofKind(after, "Device")) }];
   });
-  return { results, impact: fleetImpact(before, after, inputs), tasks };
+  const schedules = inputs.flatMap(({ kind, name }) => {
+    const applied = resources.get(qualifiedName(kind, name));
+    return applied?.kind === "TaskSchedule" ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
+  });
+  return { results, impact: fleetImpact(before, after, inputs), tasks, schedules };
 }
 
 export function renderPreview(
@@ -59,6 +70,7 @@ export function renderPreview(
   impact: FleetImpact,
   paint: Paint,
   tasks: readonly TaskImpact[] = [],
+  schedules: readonly ScheduleImpact[] = [],
 ): string {
   const effects = new Map<string, string>();
   const add = (kind: ResourceKind, name: string, text: string) => effects.set(qualifiedName(kind, name), text);
@@ -66,6 +78,7 @@ export function renderPreview(
   for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentedLines(deploymentLines(one)));
   for (const one of impact.devices) add("Device", one.device, indentedLines(deviceLines(one)));
   for (const one of tasks) add("TaskRun", one.task, renderTaskPreview(one, paint));
+  for (const one of schedules) add("TaskSchedule", one.schedule, renderTaskPreview(one, paint));
   const parts = results.map(({ kind, name, action, changes }) => {
     const resource = qualifiedName(kind, name);
     const diff = indentedLines(changes.map((change) => changeLine(change, paint)));
@@ -73,7 +86,9 @@ export function renderPreview(
   });
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const total = impactText(impact, new Set(viable.flatMap(({ devices }) => devices)).size);
-  return `${parts.join("")}nothing was changed; applying this would ${total} ${GROUPS_CAVEAT}\n`;
+  return `${parts.join("")}nothing was changed; applying this would ${total}${
+    schedules.length > 0 ? " now" : ""
+  } ${GROUPS_CAVEAT}\n`;
 }
 
 /** Completes the sentence "This would …". */

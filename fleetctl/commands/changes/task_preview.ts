@@ -8,8 +8,10 @@ import { ORPHAN_SETTLE_MS } from "../../../contracts/limits.ts";
 import { labelsMatch } from "../../../contracts/placement.ts";
 import { APT_FULL_UPGRADE_V1 } from "../../../contracts/system_upgrade.ts";
 import type { TaskRunSpec } from "../../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../../contracts/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../../fleet/display/blocks.ts";
 import { age, counted, partialList } from "../../../fleet/display/format.ts";
+import { Ticks, tickText } from "../../../fleet/schedules/ticks.ts";
 import { TargetCollector } from "../../../fleet/tasks/targets.ts";
 import { indentedLines, renderFields } from "../../render/description.ts";
 import type { Paint } from "../../render/terminal.ts";
@@ -36,6 +38,27 @@ interface RunPreview {
 
 export interface TaskImpact extends RunPreview {
   readonly task: string;
+}
+
+/** When a schedule would fire, and what a run would do if it started now. */
+export interface ScheduleImpact extends RunPreview {
+  readonly schedule: string;
+  readonly suspended: boolean;
+  readonly nextTicks: readonly string[];
+}
+
+export function previewSchedule(
+  { metadata, spec }: TaskSchedule,
+  devices: Iterable<Device>,
+  nowMs: number,
+): ScheduleImpact {
+  const nextTicks = new Ticks(spec.schedule).nextThree(nowMs);
+  return {
+    schedule: metadata.name,
+    suspended: spec.suspend ?? false,
+    nextTicks,
+    ...previewRun(spec.template, devices),
+  };
 }
 
 export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>): RunPreview {
@@ -77,7 +100,7 @@ export function earlyFailure({ incapableCanaries, targets }: RunPreview): "NoTar
 /** How many targets a preview lists by name. */
 const NAMED_MAX = 10;
 
-export function renderTaskPreview(preview: RunPreview, paint: Paint): string {
+export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: Paint): string {
   const { devices, incapable, incapableCanaries, offline, targets, unauthorized, unknown } = preview;
   const failure = earlyFailure(preview);
   const names = partialList(devices.slice(0, NAMED_MAX), targets);
@@ -85,6 +108,7 @@ export function renderTaskPreview(preview: RunPreview, paint: Paint): string {
   const silent = `${counted(unknown, "target")}, left out unless the updater reports within ${age(ORPHAN_SETTLE_MS)}`;
   // Zeros are shown too: whoever confirms should not have to guess what was checked.
   const fields: Field[] = [
+    ["Fires", "nextTicks" in preview ? ticksCell(preview) : undefined],
     ["Targets", targets === 0 ? toned("none", "bad") : `${counted(targets, "device")} (${names})`],
     ["Canaries", failure === undefined ? canariesCell(preview) : undefined],
     ["Offline", offline === 0 ? "none" : toned(late, "busy")],
@@ -98,9 +122,16 @@ export function renderTaskPreview(preview: RunPreview, paint: Paint): string {
     : `: ${counted(incapableCanaries, "device")} with canary=true cannot upgrade`;
   const outcome = failure !== undefined ? [paint(`The task would fail with ${failure}${why}.`, "bad")] : [
     "Devices upgrade all packages, keep edited config files, and reboot if anything changed or a reboot is pending.",
-    "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
+    "nextTicks" in preview
+      ? "These are the targets today. Each run chooses its own when it starts."
+      : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
   ];
   return renderFields(fields, paint, "  ") + indentedLines(outcome);
+}
+
+function ticksCell({ nextTicks, suspended }: ScheduleImpact): CellValue {
+  const ticks = `${nextTicks.map(tickText).join(", ")}, ... (UTC)`;
+  return suspended ? toned(`not while suspended; otherwise ${ticks}`, "busy") : ticks;
 }
 
 function canariesCell({ canaries, targets }: RunPreview): CellValue {

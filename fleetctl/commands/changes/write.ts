@@ -39,6 +39,30 @@ export async function retryOnConflict<K extends ResourceKind, T>(
   throw conflictError(verb, kind, name, `another writer changed it first, ${CONFLICT_RETRIES_MAX + 1} times in a row`);
 }
 
+/**
+ * Sets fields of a spec. Returns null if the resource does not exist.
+ *
+ * @param fields Must return null once there is nothing to change, because it is called again after an unanswered write
+ */
+export function changeFields<K extends ResourceKind>(
+  verb: string,
+  store: ResourceStore,
+  kind: K,
+  name: string,
+  fields: (stored: ResourceOf[K]) => Partial<ResourceOf[K]["spec"]> | null,
+): Promise<{ readonly resource: ResourceOf[K]; readonly changed: boolean } | null> {
+  let maybeWritten = false;
+  return retryOnConflict(verb, store, kind, name, async (stored) => {
+    if (stored === null) return null;
+    const members = fields(stored);
+    if (members === null) return { resource: stored, changed: maybeWritten };
+    const written = await writeOnce(() => store.changeSpec(kind, name, members, stored.metadata.resourceVersion));
+    if (written === "unknown") maybeWritten = true;
+    else if (written.ok) return { resource: written.resource, changed: true };
+    return "retry";
+  });
+}
+
 /** @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict} */
 export function applyInput(store: ResourceStore, input: ManifestInput): Promise<ApplyResult> {
   const { kind, name } = input;

@@ -21,6 +21,15 @@ metadata: {name: ${DEVICE_ID}, labels: {canary: "true"}}
 spec: {groups: [${GROUP}]}
 `;
 
+const scheduleFile = (at: string) =>
+  `apiVersion: fleet.nationtech.io/v1alpha1
+kind: TaskSchedule
+metadata: {name: nightly}
+spec:
+  schedule: {daily: {at: "${at}"}}
+  template: {allowedGroups: [${GROUP}], targetSelector: {}, deadlineSeconds: 3600, systemUpgradeV1: {}}
+`;
+
 /** Runs `fleetctl` and gives back what it printed. */
 type Fleetctl = (...args: readonly string[]) => Promise<string>;
 
@@ -83,5 +92,33 @@ const personsRun: Scenario = {
   },
 };
 
+const scheduledRun: Scenario = {
+  name: "task-schedule",
+  title: "a schedule upgrades and reboots the device at its tick, once; deleting the schedule leaves the run",
+  options: { updaterBounds: FAST_APT },
+  async run(lab) {
+    await withApt(lab, [APP], (apt) =>
+      withOperator(lab, async (fleetctl) => {
+        await apt.repository.add({ ...APP, version: "2.0" });
+        // The first full minute that leaves time to apply the schedule.
+        const tick = new Date(Math.ceil((Date.now() + 20_000) / 60_000) * 60_000).toISOString();
+        await Deno.writeTextFile(`${lab.fleet.directory}/schedule.yaml`, scheduleFile(tick.slice(11, 16)));
+        await fleetctl("apply", "-f", "schedule.yaml");
+        const runs = async () => JSON.parse(await fleetctl("get", "tasks", "-o", "json")).items;
+        const { metadata } = await waitUntil("the tick's run", async () => (await runs())[0] ?? null, 150_000, 2_000);
+        assertEquals(metadata.creationTimestamp >= tick, true, `created at ${metadata.creationTimestamp}`);
+        await apt.reboots();
+        assertEquals(await runEnd(lab, fleetctl, metadata.name), "Complete AllSucceeded 1/1, 0 failed, no error");
+        assertEquals(await apt.version("lab-app"), "2.0");
+        await waitUntil("the schedule to show it", async () => / Complete /.test(await fleetctl("get", "schedules")));
+        await fleetctl("delete", "schedule", "nightly");
+        assertEquals((await runs()).length, 1);
+      }));
+  },
+};
+
 /** Every scenario of task runs. */
-export const TASK_RUNS: readonly Scenario[] = [{ ...personsRun, tools: REPOSITORY_TOOLS }];
+export const TASK_RUNS: readonly Scenario[] = [personsRun, scheduledRun].map((one) => ({
+  ...one,
+  tools: REPOSITORY_TOOLS,
+}));

@@ -1,0 +1,70 @@
+import { assertEquals } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { SCHEDULE_RUNS_KEPT } from "../../../contracts/limits.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/task_schedule.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
+import { endedStatus, runSpec } from "../../fakes/task_samples.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { testOnNats } from "./nats_world.ts";
+import type { OperatorWorld } from "./operator_world.ts";
+import { TaskWorld } from "./task_world.ts";
+
+/** Stores a daily schedule, created an hour ago, whose tick is the present minute. */
+async function dueSchedule(world: OperatorWorld, suspend = false): Promise<TaskSchedule> {
+  const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 3_600_000 });
+  const spec = { schedule: { daily: { at: new Date().toISOString().slice(11, 16) } }, template: runSpec(), suspend };
+  await store.create("TaskSchedule", { name: "nightly", labels: {}, spec });
+  return await world.until("TaskSchedule", "nightly", () => true);
+}
+
+testOnNats("two operators make one run for a tick, and it outlives suspension and deletion", async (world) => {
+  const tasks = new TaskWorld(world);
+  const gate = Promise.withResolvers<void>();
+  try {
+    await Promise.all([world.operator(), world.operator()]);
+    await tasks.devices(["d1"], { gate: (phase) => phase === "succeeded" ? gate.promise : Promise.resolve() });
+    await dueSchedule(world);
+    const { status } = await world.until(
+      "TaskSchedule",
+      "nightly",
+      ({ status }) => status?.lastRun?.phase === "Running",
+    );
+    const runRequestedAt = new Date().toISOString();
+    await changeFields("run", world.store, "TaskSchedule", "nightly", () => ({ suspend: true, runRequestedAt }));
+    await world.until("TaskSchedule", "nightly", ({ status }) => status?.lastSkipped?.reason === "RunActive");
+    await world.store.delete("TaskSchedule", "nightly");
+    gate.resolve();
+    await tasks.until(status?.lastRun?.name ?? "", { phase: "Complete", succeeded: 1 });
+    assertEquals((await world.store.list("TaskRun")).length, 1);
+  } finally {
+    gate.resolve();
+    await tasks.close();
+  }
+});
+
+testOnNats("a schedule's oldest runs move to the history, and other runs stay", async (world) => {
+  const tasks = new TaskWorld(world);
+  try {
+    const { metadata: { uid } } = await dueSchedule(world, true);
+    const uids = [];
+    for (let index = 0; index < SCHEDULE_RUNS_KEPT + 2; index++) {
+      const { metadata: { name, resourceVersion, uid: runId }, spec } = await tasks.create(
+        `r${index}`,
+        {},
+        60_000 - index,
+      );
+      const labels = { [SCHEDULE_UID_LABEL]: index === 0 ? "another" : uid };
+      const written = await world.store.replace("TaskRun", { name, labels, spec }, resourceVersion);
+      const version = written.ok ? written.resource.metadata.resourceVersion : "";
+      await world.store.replaceStatus("TaskRun", name, endedStatus(Date.now()), version);
+      uids.push(runId);
+    }
+    await world.operator();
+    await waitUntil("r1 to be deleted", async () => await world.store.get("TaskRun", "r1") === null);
+    assertEquals((await tasks.history(uids[1] ?? "")).reason, "AllSucceeded");
+    assertEquals((await world.store.list("TaskRun")).length, SCHEDULE_RUNS_KEPT + 1);
+  } finally {
+    await tasks.close();
+  }
+});
