@@ -10,6 +10,7 @@ import { makeBenchDirectory, removeBenchDirectory } from "../bench_directory.ts"
 import { describeMachine, loadPerProcessor } from "../machine.ts";
 import { measureAgents } from "./agent_fleet.ts";
 import { measureHawkbit } from "./hawkbit.ts";
+import { measureLogins } from "./logins.ts";
 import { type Readings, renderSizes } from "./report.ts";
 import type { FleetRun } from "./rig.ts";
 import { measureScripted } from "./scripted_fleet.ts";
@@ -20,6 +21,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
   --scripted N,...   fleets of devices that only report: one release
+  --logins N,...     fleets that log in through the auth callout: steadily, after a crash, after a reload; needs taskset
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
@@ -32,6 +34,7 @@ const REST_MAX_S = 86_400;
 interface FleetRequest {
   readonly agents: readonly number[];
   readonly scripted: readonly number[];
+  readonly logins: readonly number[];
   readonly hawkbitJar: string | undefined;
   readonly restS: number;
   readonly heartbeatS: number;
@@ -51,17 +54,24 @@ function wholeNumber(option: string, text: string, max: number): number {
 export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
   try {
     const text = { type: "string" } as const;
-    const options = { agents: text, scripted: text, hawkbit: text, rest: text, heartbeat: text };
+    const options = { agents: text, scripted: text, logins: text, hawkbit: text, rest: text, heartbeat: text };
     const { values } = parseArgs({ args: [...args], options });
-    const lists = (values.agents ?? values.scripted) === undefined
+    const lists: typeof values = (values.agents ?? values.scripted ?? values.logins) === undefined
       ? { agents: "1000,10000", scripted: "2000,20000" }
       : values;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
-    const sizes = (option: "agents" | "scripted") =>
+    const sizes = (option: "agents" | "scripted" | "logins") =>
       lists[option]?.split(",").map((size) => wholeNumber(option, size, FLEET_SIZE_MAX)) ?? [];
     const restS = wholeNumber("rest", values.rest ?? "60", REST_MAX_S);
     const heartbeatS = wholeNumber("heartbeat", values.heartbeat ?? `${HEARTBEAT_S}`, HEARTBEAT_S);
-    return { agents: sizes("agents"), scripted: sizes("scripted"), hawkbitJar: values.hawkbit, restS, heartbeatS };
+    return {
+      agents: sizes("agents"),
+      scripted: sizes("scripted"),
+      logins: sizes("logins"),
+      hawkbitJar: values.hawkbit,
+      restS,
+      heartbeatS,
+    };
   } catch (error) {
     if (error instanceof TypeError) return error.message;
     throw error;
@@ -73,7 +83,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { agents, hawkbitJar, heartbeatS, restS, scripted } = request;
+  const { agents, hawkbitJar, heartbeatS, logins, restS, scripted } = request;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
@@ -99,6 +109,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
   await series("agents", agents, measureAgents);
   await series("scripted", scripted, measureScripted);
+  await series("logins", logins, measureLogins);
   if (hawkbitJar !== undefined) await series("hawkbit", scripted.slice(0, 1), (run) => measureHawkbit(run, hawkbitJar));
   write(`\n${JSON.stringify(results)}\n`);
   return exitCode;

@@ -23,10 +23,9 @@ import { deviceIds, PASSWORD } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
 
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */
-const DEVICES_PER_HOST = 2_500;
+export const DEVICES_PER_HOST = 2_500;
 const PHASE_TIMEOUT_MS = 1_200_000;
 const POLL_MS = 200;
-const HOST_PROGRAM = fileURLToPath(new URL("device_host.ts", import.meta.url));
 /** Saves CPU for the server: the NATS client builds an error, with a stack trace, for every request. */
 const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--stack-trace-limit=0";
 const RELEASE = release({ name: "next" });
@@ -148,6 +147,14 @@ export async function releaseToAll(
   });
 }
 
+/** Runs a program of this folder that opens many connections. */
+export function startHost(name: string, caFile: string, args: readonly string[]): LineServer {
+  // Each connection parses the whole trust store, so it holds one certificate.
+  const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
+  const program = fileURLToPath(new URL(name, import.meta.url));
+  return startLineServer("env", [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args]);
+}
+
 /** Resolves when every device is up. */
 export async function startHosts(
   stack: AsyncDisposableStack,
@@ -159,13 +166,12 @@ export async function startHosts(
   for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
     await Deno.mkdir(path, { recursive: true });
   }
-  // Each connection parses the whole trust store, so it holds one certificate.
-  const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
-  const command = [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, HOST_PROGRAM, kind, url, root];
   const hosts: LineServer[] = [];
   for (let first = 0; first < size; first += DEVICES_PER_HOST) {
     const count = Math.min(DEVICES_PER_HOST, size - first);
-    hosts.push(stack.use(startLineServer("env", [...command, `${first}`, `${count}`, `${heartbeatS}`])));
+    hosts.push(
+      stack.use(startHost("device_host.ts", caFile, [kind, url, root, `${first}`, `${count}`, `${heartbeatS}`])),
+    );
   }
   await Promise.all(hosts.map((host) => host.readLine()));
   return hosts;
