@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 
 /** What `--help` prints. */
-export const HELP_TEXT = `usage: ./dev demo [--keep] [--plain]
+export const HELP_TEXT = `usage: ./dev demo [--auth] [--keep] [--plain]
 
 Runs a whole fleet on this machine: nats-server, an HTTPS artifact host, the operator, and five devices with an updater
 and an agent each. These are the real programs. The demo needs no root, takes under a minute and cleans up after itself.
@@ -19,6 +19,7 @@ What you will see:
 It ends with timings for upgrades, agent downtime and rollbacks.
 
 Options:
+  --auth    secure the fleet as in production: TLS, a token issuer, the auth callout and a key for each device
   --keep    keep the fleet running until Ctrl-C, and show how to use it with fleetctl
   --plain   print a line per change instead of a live table (the default without a terminal, or with NO_COLOR)
   --help    show this help
@@ -39,7 +40,7 @@ Lines that start with $ are commands you could type yourself. Terms:
 export type DemoInvocation =
   | { readonly kind: "help" }
   | { readonly kind: "usage"; readonly problem: string }
-  | { readonly kind: "run"; readonly keep: boolean; readonly plain: boolean };
+  | { readonly kind: "run"; readonly auth: boolean; readonly keep: boolean; readonly plain: boolean };
 
 /**
  * Reads the command line.
@@ -51,12 +52,13 @@ export function parseDemoArgs(args: readonly string[]): DemoInvocation {
     const { values } = parseArgs({
       args: [...args],
       options: {
+        auth: { type: "boolean", default: false },
         keep: { type: "boolean", default: false },
         plain: { type: "boolean", default: false },
         help: { type: "boolean", short: "h", default: false },
       },
     });
-    return values.help ? { kind: "help" } : { kind: "run", keep: values.keep, plain: values.plain };
+    return values.help ? { kind: "help" } : { kind: "run", auth: values.auth, keep: values.keep, plain: values.plain };
   } catch (error) {
     if (error instanceof TypeError) return { kind: "usage", problem: error.message };
     throw error;

@@ -2,8 +2,8 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { HELP_TEXT, parseDemoArgs } from "./command_line.ts";
 
 Deno.test("parseDemoArgs() takes options in any order", () => {
-  assertEquals(parseDemoArgs([]), { kind: "run", keep: false, plain: false });
-  assertEquals(parseDemoArgs(["--plain", "--keep"]), { kind: "run", keep: true, plain: true });
+  assertEquals(parseDemoArgs([]), { kind: "run", auth: false, keep: false, plain: false });
+  assertEquals(parseDemoArgs(["--plain", "--auth", "--keep"]), { kind: "run", auth: true, keep: true, plain: true });
   assertEquals(parseDemoArgs(["--keep", "--help"]), { kind: "help" });
   assertEquals(parseDemoArgs(["-h"]), { kind: "help" });
 });
@@ -17,7 +17,7 @@ Deno.test("parseDemoArgs() says what is wrong", () => {
 });
 
 Deno.test("the help names every option and exit code", () => {
-  for (const word of ["--keep", "--plain", "--help", "\n  0 ", "\n  1 ", "\n  64 ", "\n  130 "]) {
+  for (const word of ["--auth", "--keep", "--plain", "--help", "\n  0 ", "\n  1 ", "\n  64 ", "\n  130 "]) {
     assertStringIncludes(HELP_TEXT, word);
   }
 });

@@ -4,7 +4,7 @@
  * @module
  */
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import { HELP_TEXT, parseDemoArgs } from "./command_line.ts";
+import { type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";
 import { runDemo } from "./run_demo.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";
 import { openScreen } from "./show/open_screen.ts";
@@ -35,7 +35,7 @@ function stopOnDefects(stopping: AbortController): void {
   globalThis.addEventListener("unhandledrejection", (event) => onDefect(event, event.reason));
 }
 
-async function run(keep: boolean, plain: boolean): Promise<number> {
+async function run({ auth, keep, plain }: Extract<DemoInvocation, { kind: "run" }>): Promise<number> {
   const stopping = new AbortController();
   const directory = await makeDemoDirectory();
   stopOnSignals(stopping, directory);
@@ -43,7 +43,7 @@ async function run(keep: boolean, plain: boolean): Promise<number> {
   const screen = openScreen(plain, () => stopping.abort(new Stopped("Output closed", EXIT.outputClosed)));
   let keepsLogs = true;
   try {
-    const passed = await runDemo({ directory, screen, keep, signal: stopping.signal });
+    const passed = await runDemo({ directory, screen, keep, auth, signal: stopping.signal });
     keepsLogs = !passed;
     return passed ? EXIT.ok : EXIT.wrong;
   } catch (error) {
@@ -84,7 +84,7 @@ async function main(args: readonly string[]): Promise<number> {
       return EXIT.usage;
     case "run":
       try {
-        return await run(invocation.keep, invocation.plain);
+        return await run(invocation);
       } catch (error) {
         if (!isFleetError(error)) throw error;
         complain(errorText(error));

@@ -7,6 +7,7 @@ import { errorText } from "../contracts/errors.ts";
 import { aborted } from "../lib/async.ts";
 import { Board } from "./board.ts";
 import { appearAndUpgrade } from "./chapters/appear.ts";
+import { showLogins } from "./chapters/log_in.ts";
 import { recoverCrash } from "./chapters/recover_crash.ts";
 import { checkNeverRetried, refuseBadReleases } from "./chapters/refuse_bad.ts";
 import { uniteFleet } from "./chapters/unite.ts";
@@ -23,6 +24,8 @@ export interface DemoOptions {
   readonly screen: Screen;
   /** Whether the fleet runs on at the end, until the signal. */
   readonly keep: boolean;
+  /** Whether devices log in through the auth callout. */
+  readonly auth: boolean;
   /** Ends the demo; everything is stopped, and its reason is thrown unless the story had been told to its end. */
   readonly signal: AbortSignal;
 }
@@ -33,10 +36,10 @@ export interface DemoOptions {
  * @param options How
  * @returns whether every check passed
  */
-export async function runDemo({ directory, screen, keep, signal }: DemoOptions): Promise<boolean> {
+export async function runDemo({ directory, screen, keep, auth, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
   screen.lines("Harmony Fleet: a whole fleet on this machine. See ./dev demo --help for details.\n");
-  const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what));
+  const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what), auth);
   screen.activity(null);
   const board = new Board(world.fleet, screen);
   try {
@@ -62,6 +65,7 @@ async function runChapters(story: Story): Promise<void> {
   let failedAttempt: string | undefined;
   let failedAtMs = 0;
   const chapters = [
+    () => showLogins(story),
     () => appearAndUpgrade(story),
     async () => {
       failedAttempt = await refuseBadReleases(story);
@@ -107,7 +111,7 @@ async function stayUp({ screen, world, signal }: Story): Promise<void> {
     directory: world.directory,
     manifests: world.manifests,
     configFile: world.fleetctl.configFile,
-    natsUrl: world.fleet.server.url,
+    natsUrl: world.auth?.plane.url ?? world.fleet.server.url,
   }));
   if (signal.aborted) return;
   await aborted(signal);

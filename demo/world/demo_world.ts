@@ -15,6 +15,7 @@ import type { AgentBuild } from "../../tests/fleet/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../tests/fleet/fleet.ts";
 import { FleetOperator } from "../../tests/fleet/fleet_operator.ts";
 import { FleetctlProgram } from "../../tests/fleet/fleetctl_program.ts";
+import { type DemoAuth, startDemoAuth } from "./demo_auth.ts";
 import { devicesManifest, releaseManifest, type ReleaseText } from "./manifests.ts";
 import { killOwnProcesses } from "./own_processes.ts";
 
@@ -51,11 +52,20 @@ export class DemoWorld {
   readonly fleet: Fleet;
   readonly operator: FleetOperator;
   readonly fleetctl: FleetctlProgram;
+  /** Null without `--auth`. */
+  readonly auth: DemoAuth | null;
   /** Directory of the documents; commands run in it. */
   readonly manifests: string;
   readonly #store: EmbeddedStore;
 
-  private constructor(fleet: Fleet, operator: FleetOperator, fleetctl: FleetctlProgram, store: EmbeddedStore) {
+  private constructor(
+    fleet: Fleet,
+    operator: FleetOperator,
+    fleetctl: FleetctlProgram,
+    store: EmbeddedStore,
+    auth: DemoAuth | null,
+  ) {
+    this.auth = auth;
     this.fleet = fleet;
     this.operator = operator;
     this.fleetctl = fleetctl;
@@ -69,22 +79,34 @@ export class DemoWorld {
    * @param directory Where everything goes
    * @param signal Ends a start that is under way
    * @param onStep Told what is done
+   * @param withAuth Whether devices log in with keys instead of passwords
    */
-  static async start(directory: string, signal: AbortSignal, onStep: (what: string) => void): Promise<DemoWorld> {
+  static async start(
+    directory: string,
+    signal: AbortSignal,
+    onStep: (what: string) => void,
+    withAuth: boolean,
+  ): Promise<DemoWorld> {
     onStep("building the four programs");
     await Promise.all(Object.values(PROGRAMS).map(({ name, entryPoint }) => bundleProgram({ name, entryPoint })));
     signal.throwIfAborted();
     onStep("starting nats-server, the artifact host and five devices");
     await using undo = new AsyncDisposableStack();
+    const auth = withAuth ? await startDemoAuth(directory, DEVICE_IDS) : null;
+    undo.use(auth?.plane);
     const updaterBounds = { ...FAST_UPDATER, startTimeoutMs: START_TIMEOUT_MS };
-    const fleet = undo.use(await Fleet.start({ deviceIds: DEVICE_IDS, updaterBounds, directory, signal }));
+    const fleet = undo.use(
+      await Fleet.start({ deviceIds: DEVICE_IDS, updaterBounds, directory, signal, ...auth?.fleetOptions }),
+    );
     const { server: { url }, operatorPassword: password } = fleet;
     const login = { directory, servers: [url], user: "operator", password };
-    const operator = undo.use(await FleetOperator.create({ ...login, fleetSize: DEVICE_IDS.length }));
+    const operator = undo.use(
+      await FleetOperator.create({ ...login, ...auth?.operatorLogin, fleetSize: DEVICE_IDS.length }),
+    );
     operator.start();
-    const fleetctl = await FleetctlProgram.create(login);
+    const fleetctl = await FleetctlProgram.create({ ...login, ...auth?.adminLogin });
     const store = new EmbeddedStore(await fleet.bus.bucket(BUCKETS.resources));
-    const world = new DemoWorld(fleet, operator, fleetctl, store);
+    const world = new DemoWorld(fleet, operator, fleetctl, store, auth);
     await Deno.mkdir(world.manifests);
     await Deno.writeTextFile(`${world.manifests}/devices.yaml`, devicesManifest(DEVICE_IDS, GROUP));
     signal.throwIfAborted();
@@ -136,6 +158,7 @@ export class DemoWorld {
   /** A program that has ended although it should run, with its log; null while all run. */
   get ended(): { readonly program: string; readonly logFile: string } | null {
     if (this.operator.child?.hasEnded) return { program: "fleet-operator", logFile: this.operator.logFile };
+    if (this.auth?.callout.hasEnded) return { program: "the auth callout", logFile: this.auth.calloutLog };
     const device = this.fleet.devices.find(({ updater }) => updater?.hasEnded);
     return device === undefined ? null : { program: `fleet-updater of ${device.id}`, logFile: device.updaterLog };
   }
@@ -144,6 +167,7 @@ export class DemoWorld {
   async close(): Promise<void> {
     try {
       await Promise.all([this.operator.stop(), this.fleet.close()]);
+      await this.auth?.plane[Symbol.asyncDispose]();
     } finally {
       await killOwnProcesses(this.directory);
     }

@@ -58,6 +58,8 @@ export interface FleetOptions {
   readonly makesBuckets?: boolean;
   /** What writes the server's accounts, and with them what a device may do. Default today's */
   readonly accounts?: typeof fleetAccountsConfig;
+  /** A running server and an administrator's connection, which the fleet takes over. Devices need a `login` for it. */
+  readonly broker?: { readonly server: NatsServer; readonly bus: TestBus };
   /** Under which devices that are set up elsewhere reach this machine's `127.0.0.1`. Default the same */
   readonly address?: string;
   /** Default a temporary one, which {@link Fleet.close} removes. Short: Unix socket paths are. */
@@ -124,10 +126,11 @@ export class Fleet implements AsyncDisposable {
       programs: [{ user: "operator", password: operatorPassword }],
       devices: Array.from(passwords, ([deviceId, password]) => ({ deviceId, password })),
     });
-    const server = await startNatsServer({ directory: `${directory}/nats`, config: accountsConfig });
+    const server = options.broker?.server ??
+      await startNatsServer({ directory: `${directory}/nats`, config: accountsConfig });
     undo.defer(() => server.stop());
     options.signal?.throwIfAborted();
-    const bus = await openTestBus(server, {
+    const bus = options.broker?.bus ?? await openTestBus(server, {
       auth: { kind: "password", user: "operator", password: { value: operatorPassword } },
     });
     undo.defer(() => bus.close());

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { AgentConfig } from "../../agent/config.ts";
 import { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { waitUntil } from "../nats/wait_until.ts";
@@ -17,6 +18,8 @@ export interface DeviceSetup {
   readonly root: string;
   readonly servers: readonly string[];
   readonly password: string;
+  /** Sections of `agent.json` that replace the login by password. */
+  readonly login?: Pick<AgentConfig, "identity" | "nats">;
   /** The agent that it begins with. */
   readonly agent: { readonly version: string; readonly path: string };
   /** The updater's program. */
@@ -66,6 +69,7 @@ export class FleetDevice {
       deviceId: setup.id,
       root: setup.root,
       nats: { servers: setup.servers, user: setup.id, passwordFile },
+      ...setup.login,
       ...(setup.podmanSocket === undefined ? {} : { podman: { enabled: true, socket: setup.podmanSocket } }),
       ...(setup.agentBounds === undefined ? {} : { bounds: setup.agentBounds }),
     });

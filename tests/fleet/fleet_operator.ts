@@ -24,6 +24,7 @@ export interface OperatorSetup {
   readonly servers: readonly string[];
   readonly user: string;
   readonly password: string;
+  readonly caFile?: string;
   /** Devices that the buckets are made for. */
   readonly fleetSize: number;
   /** Default `1.0.0`. */
@@ -58,7 +59,11 @@ export class FleetOperator implements AsyncDisposable {
     const passwordFile = `${directory}/${name}-password`;
     await Deno.writeTextFile(passwordFile, `${password}\n`, { mode: 0o600 });
     const configFile = `${directory}/${name}.json`;
-    const config = { nats: { servers, user, passwordFile }, fleetSize, bounds: setup.bounds ?? FAST_OPERATOR };
+    const config = {
+      nats: { servers, user, passwordFile, caFile: setup.caFile },
+      fleetSize,
+      bounds: setup.bounds ?? FAST_OPERATOR,
+    };
     await Deno.writeTextFile(configFile, `${JSON.stringify(config, null, 2)}\n`, { mode: 0o640 });
     return new FleetOperator(program, configFile, `${directory}/${name}.log`);
   }

@@ -83,11 +83,13 @@ Deno.test("the demo tells its story to a good end, and leaves nothing behind", a
   await assertNothingLeft(demo);
 });
 
-Deno.test("--keep leaves a fleet that can be driven as it says, until Ctrl-C", async () => {
-  await using demo = await DemoProcess.start(["--keep"]);
+Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, until Ctrl-C", async () => {
+  await using demo = await DemoProcess.start(["--auth", "--keep"]);
   await using home = await temporaryFolder();
   const [, setUp = ""] = await demo.printed(/In another terminal:\n\n((?: {2}.*\n)+)/);
-  await demo.printed(/NATS listens on/);
+  await demo.printed(/NATS listens on tls:/);
+  assertTold(demo.output);
+  assertMatch(demo.output, /ok +a valid token without the device role: refused/);
   const inOtherTerminal = async (command: string): Promise<string> => {
     const { stdout, stderr } = await new Deno.Command("/bin/sh", {
       args: ["-ec", `${setUp}${command}`],
