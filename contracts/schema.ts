@@ -9,7 +9,7 @@
 export interface Rule {
   /** A CEL expression that must be true of `self`. */
   readonly rule: string;
-  /** Follows the field's name in the API server's refusal. */
+  /** A requirement, such as "must not be empty": both the API server's refusal and `explain` show it. */
   readonly message: string;
 }
 

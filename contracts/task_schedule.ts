@@ -57,14 +57,14 @@ const forms = object({
     })),
   ),
   cron: described(
-    "Minute, hour, day of month, month and day of week. One of the day fields must be *.",
+    "Fires whenever the time matches.",
     optional(withRules(
       cronExpression,
-      { rule: "!self.contains('TZ=')", message: NO_ZONE },
+      { rule: "!self.contains('TZ=')", message: "must not name a time zone: schedules are always UTC" },
       { rule: String.raw`self.matches(r'^\s*(\S+\s+){4}\S+\s*$')`, message: FIVE_FIELDS },
       {
         rule: String.raw`!self.matches(r'^\s*(\S+\s+){2}([^\s*]|\S\S+)\s+\S+\s+([^\s*]|\S\S+)\s*$')`,
-        message: BOTH_DAYS,
+        message: "must have * as the day of month or the day of week",
       },
     )),
   ),
@@ -86,7 +86,7 @@ export type Recurrence = Decoded<typeof recurrence>;
 
 /** Decodes the spec of a schedule. */
 export const taskScheduleSpec = object({
-  schedule: described("When it fires, in UTC. Give exactly one form.", recurrence, {
+  schedule: described("When it fires, in UTC.", recurrence, {
     "x-kubernetes-map-type": "atomic",
   }),
   template: described("The spec of each TaskRun. A change affects only later runs.", taskRunSpec),

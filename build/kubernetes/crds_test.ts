@@ -14,6 +14,11 @@ Deno.test("the CRDs in deploy/kubernetes match the decoders", () => {
   assertEquals(found.filter((name) => !files.has(name)), []);
 });
 
+Deno.test("the kustomization installs every CRD", () => {
+  const text = Deno.readTextFileSync(new URL("../kustomization.yaml", CRD_FOLDER));
+  assertEquals([...crdFiles().keys()].filter((name) => !text.includes(`- crds/${name}`)), []);
+});
+
 Deno.test("structuralSchema() names a field that has no description or no type", () => {
   const bare = object({ ports: described("Ports.", list(object({ open: flag }), 2)) });
   assertThrows(() => structuralSchema(schemaOf(bare), "spec"), Error, "spec.ports[].open has no description");

@@ -90,7 +90,8 @@ export class ApiServer {
     this.directory = directory;
     this.caCert = caCert;
     this.kubeconfig = `${directory}/kubeconfig`;
-    this.#client = Deno.createHttpClient({ caCerts: [caCert], ...admin });
+    // Over HTTP/2, most requests with a body stall for 40 ms.
+    this.#client = Deno.createHttpClient({ caCerts: [caCert], http2: false, ...admin });
   }
 
   /** @param parent Where its directory goes. Default the system's place for temporary files */

@@ -1,20 +1,39 @@
 /**
- * Good and bad resources, for comparing the verdicts of the decoders and the API server. Each one is a golden sample
+ * Good and bad resources, for comparing the verdicts of the decoders and the API server. Each one is a valid sample
  * with one field changed.
  *
  * @module
  */
 import { LABELS_MAX } from "../../contracts/limits.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import type { Schema } from "../../contracts/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 
 /** Values to put at a dotted path. `undefined` removes the field. */
 export type Changes = readonly [kind: ResourceKind, path: string, values: readonly unknown[]];
 
+const golden = (name: string) =>
+  JSON.parse(Deno.readTextFileSync(new URL(`../golden/wire/${name}.json`, import.meta.url)));
+const AT = "2026-11-29T02:30:00.000Z";
+
+const SAMPLES = {
+  Device: golden("device"),
+  AgentRelease: golden("agent_release"),
+  FleetDeployment: golden("fleet_deployment"),
+  TaskRun: golden("task_run"),
+  TaskSchedule: {
+    spec: { schedule: { weekly: { day: "Sunday", at: "02:30" } }, template: golden("task_run").spec },
+    status: {
+      cron: "30 2 * * 0",
+      claim: { dueAt: AT, manual: true, expiresAt: AT },
+      lastRun: { name: "weekly-1", dueAt: AT, manual: false, phase: "Running", expiresAt: AT },
+      lastSkipped: { dueAt: AT, manual: false, reason: "RunActive", message: "weekly-1 has not ended" },
+    },
+  },
+};
+
 export function sampleOf(kind: ResourceKind) {
-  const file = `../golden/wire/${kind.replaceAll(/\B[A-Z]/g, "_$&").toLowerCase()}.json`;
-  return { ...JSON.parse(Deno.readTextFileSync(new URL(file, import.meta.url))), metadata: { name: "sample" } };
+  return { ...structuredClone(SAMPLES[kind]), apiVersion: API_VERSION, kind, metadata: { name: "sample" } };
 }
 
 export function changed(kind: ResourceKind, path: string, value: unknown) {
@@ -54,6 +73,8 @@ function edgeValues(schema: Schema, sample: unknown): unknown[] {
   return [...any, {}, ...maxProperties === undefined ? [] : [entries(maxProperties), entries(maxProperties + 1)]];
 }
 
+const crons = (...expressions: string[]) => expressions.map((cron) => ({ cron }));
+
 const URL_PATH = "spec.artifacts.0.url";
 const APP = "spec.podmanV0.containers.0";
 const DIGEST = `sha256:${"0".repeat(64)}`;
@@ -82,6 +103,8 @@ export const GOOD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.ports.0.hostIp`, ["FE80::1"]],
   ["FleetDeployment", `${APP}.volumes.0.target`, ["/a/.b/..c"]],
   ["FleetDeployment", "spec.podmanV0.containers", [LARGE_WORKLOAD]],
+  ["TaskSchedule", "spec.schedule", [{ daily: { at: "23:59" } }, { yearly: { month: 12, day: 31, at: "00:00" } }]],
+  ["TaskSchedule", "spec.schedule", crons("0 2 * * 1-5", " 0  2 1,15 * * ")],
 ];
 
 export const BAD: readonly Changes[] = [
@@ -108,6 +131,8 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],
+  ["TaskSchedule", "spec.schedule", [{}, { daily: { at: "24:00" } }, { daily: { at: "02:00" }, cron: "0 2 * * *" }]],
+  ["TaskSchedule", "spec.schedule", crons("@daily", "0 0 2 * * *", "0 2 1 * 1", "0 2 */2 * 1", "TZ=UTC 2 * * *")],
 ];
 
 /** The user documentation lists these too. */
@@ -124,6 +149,7 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   ["FleetDeployment", `${APP}.env`, [entries(17, "v".repeat(8_000)), { A: "😀".repeat(5_000) }]],
   ["AgentRelease", URL_PATH, ["https://h:99999/a"]],
   // Checks for new manifests only. Stored resources may break them, and must still be importable.
+  ["TaskSchedule", "spec.schedule", [{ cron: "61 2 * * *" }, { yearly: { month: 2, day: 30, at: "00:00" } }]],
   ["AgentRelease", URL_PATH, ["https://h:25/a"]],
   ["FleetDeployment", `${APP}.volumes.0.source`, ["/run/podman"]],
   ["FleetDeployment", `${APP}.ports.0.hostIp`, ["127.0.0.1".padEnd(45, "a")]],

@@ -79,7 +79,7 @@ spec:
                 - template
               properties:
                 schedule:
-                  description: When it fires, in UTC. Give exactly one form. Must have exactly one of daily, weekly, yearly and cron.
+                  description: When it fires, in UTC. Must have exactly one of daily, weekly, yearly and cron.
                   type: object
                   x-kubernetes-validations:
                     - rule: "[has(self.daily), has(self.weekly), has(self.yearly), has(self.cron)].exists_one(is, is)"
@@ -149,20 +149,19 @@ spec:
                           maxLength: 5
                           pattern: ^(?:[01][0-9]|2[0-3]):[0-5][0-9]$
                     cron:
-                      description: Minute, hour, day of month, month and day of week. One of the day fields must be *. A cron expression, up
-                        to 128 characters. Names a time zone, but schedules are always UTC. Must have exactly 5 fields
-                        (minute, hour, day of month, month, day of week). Restricts both day of month and day of week,
-                        which cron programs read differently; set one of them to *.
+                      description: "Fires whenever the time matches. A cron expression, up to 128 characters. Must not name a time zone:
+                        schedules are always UTC. Must have exactly 5 fields (minute, hour, day of month, month, day of
+                        week). Must have * as the day of month or the day of week."
                       type: string
                       minLength: 1
                       maxLength: 128
                       x-kubernetes-validations:
                         - rule: "!self.contains('TZ=')"
-                          message: names a time zone, but schedules are always UTC
+                          message: "must not name a time zone: schedules are always UTC"
                         - rule: self.matches(r'^\s*(\S+\s+){4}\S+\s*$')
                           message: must have exactly 5 fields (minute, hour, day of month, month, day of week)
                         - rule: "!self.matches(r'^\\s*(\\S+\\s+){2}([^\\s*]|\\S\\S+)\\s+\\S+\\s+([^\\s*]|\\S\\S+)\\s*$')"
-                          message: restricts both day of month and day of week, which cron programs read differently; set one of them to *
+                          message: must have * as the day of month or the day of week
                 template:
                   description: The spec of each TaskRun. A change affects only later runs.
                   type: object

@@ -1,0 +1,70 @@
+# Deleting a CRD or the namespace deletes every resource in it, including each device's groups.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: harmony-fleet-protection
+spec:
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        fleet.nationtech.io/protected: "true"
+    resourceRules:
+      - apiGroups: [apiextensions.k8s.io]
+        apiVersions: [v1]
+        resources: [customresourcedefinitions]
+        operations: [DELETE]
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [namespaces]
+        operations: [DELETE]
+  validations:
+    - expression: "false"
+      reason: Forbidden
+      message: this would delete the fleet's resources; if you mean to, first remove the label fleet.nationtech.io/protected
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: harmony-fleet-protection
+spec:
+  policyName: harmony-fleet-protection
+  validationActions: [Deny]
+---
+# A CRD's schema cannot check labels or annotations.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: harmony-fleet-labels
+spec:
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [fleet.nationtech.io]
+        apiVersions: ["*"]
+        resources: ["*"]
+        operations: [CREATE, UPDATE]
+  variables:
+    - name: labels
+      expression: "has(object.metadata.labels) ? object.metadata.labels : {}"
+    - name: isDevice
+      expression: object.kind == 'Device'
+    - name: hasId
+      expression: "'device-id' in variables.labels"
+  validations:
+    - expression: "size(variables.labels) + (variables.isDevice && !variables.hasId ? 1 : 0) <= 64"
+      message: "metadata.labels: must have at most 64 labels, including a device's device-id"
+    - expression: "!variables.isDevice || !variables.hasId || variables.labels['device-id'] == object.metadata.name"
+      message: "metadata.labels.device-id: must be the device's name"
+    # Client-side apply drops nulls, so `site:` with an unset template variable would select every device.
+    # Only its annotation still shows them.
+    - expression: >-
+        !object.metadata.?annotations[?'kubectl.kubernetes.io/last-applied-configuration'].orValue('')
+        .matches('"match(Labels|Expressions)":null|"matchLabels":[{][^}]*":null')
+      message: "targetSelector: a label or field has no value; give it one, or remove its line"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: harmony-fleet-labels
+spec:
+  policyName: harmony-fleet-labels
+  validationActions: [Deny]
