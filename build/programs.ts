@@ -78,7 +78,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
     permissions: [
       "--allow-read",
       "--allow-net",
-      `--allow-env=FLEETCTL_*,SSL_CERT_FILE,SSL_CERT_DIR,TERM,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
+      `--allow-env=FLEETCTL_*,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     v8Flags: [],
   },

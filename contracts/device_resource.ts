@@ -19,7 +19,13 @@ import {
   uuid,
   version,
 } from "./formats.ts";
-import { CAPABILITIES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "./limits.ts";
+import {
+  CAPABILITIES_MAX,
+  EARLIER_FAILURES_MAX,
+  FAILED_IDENTITIES_MAX,
+  NOT_RETRIED_MAX,
+  TIED_RELEASES_MAX,
+} from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
 import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
@@ -60,6 +66,19 @@ export const deviceUpgrade = object({
 /** A device's current upgrade. */
 export type DeviceUpgrade = Decoded<typeof deviceUpgrade>;
 
+/** Decodes an earlier failure of a device. */
+export const earlierFailure = object({
+  targetVersion: described("The version that failed.", version),
+  artifactSha256: described("The digest of its binary.", sha256Hex),
+  releaseName: described("The release that started the attempt.", optional(resourceName)),
+  reason: described("Why it failed.", optional(reason)),
+  error: described("The start of the error message.", optional(detail)),
+  updatedAt: described("When it failed.", instant),
+  blocking: described("Whether this failure is why the desired release is Failed.", optional(flag)),
+});
+/** A failed attempt that is no longer the device's latest. */
+export type EarlierFailure = Decoded<typeof earlierFailure>;
+
 /** Decodes the status of a device; it is written on transitions only. */
 export const deviceStatus = object({
   agentVersion: described("The version of the running agent.", optional(version)),
@@ -97,6 +116,10 @@ export const deviceStatus = object({
   notRetried: described(
     "Identities of failed binaries and downloads, newest last. They are not retried while a release has them.",
     optional(list(sha256Hex, NOT_RETRIED_MAX)),
+  ),
+  earlierFailures: described(
+    "Binaries that failed before the latest attempt, newest last.",
+    optional(list(earlierFailure, EARLIER_FAILURES_MAX)),
   ),
   sharedIdSince: described(
     "When two machines were first seen using this id. Cleared when a person confirms one.",

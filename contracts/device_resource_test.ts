@@ -19,7 +19,15 @@ function pure(name: string, fn: () => void): void {
 pure("device spec and status: strict in every field", () => {
   const time = status.livenessSince;
   assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time });
-  assertStrictDecoder(deviceStatus, { ...status, tiedReleases: ["a", "b"], sharedIdSince: time });
+  const binary = { targetVersion: "1.1.0", artifactSha256: "a".repeat(64), releaseName: "agent" };
+  const earlierFailures = [{ ...binary, reason: "NeverReady", error: "no READY", updatedAt: time, blocking: true }];
+  assertStrictDecoder(deviceStatus, {
+    ...status,
+    tiedReleases: ["a", "b"],
+    sharedIdSince: time,
+    credentialsExpireAt: time,
+    earlierFailures,
+  });
 });
 
 pure("device: the id label is what releases select by", () => assertEquals(DEVICE_ID_LABEL, "device-id"));

@@ -12,6 +12,7 @@ export * from "./limits_findings.ts";
 export * from "./limits_fleetctl.ts";
 export * from "./limits_growth.ts";
 export * from "./limits_identity.ts";
+export * from "./limits_history.ts";
 export * from "./limits_nats.ts";
 export * from "./limits_rollouts.ts";
 export * from "./limits_system_upgrade.ts";

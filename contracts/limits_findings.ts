@@ -59,3 +59,6 @@ export const TRAIT_FAILED_PERCENT = 80;
 export const TRAIT_SUCCEEDED_PERCENT = 30;
 /** Successful devices needed for that comparison. With fewer, any trait looks guilty. */
 export const TRAIT_SUCCESSES_MIN = 10;
+
+/** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
+export const PACE_WINDOW_MS = 30 * MINUTE_MS;

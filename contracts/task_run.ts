@@ -7,6 +7,7 @@
  */
 import { type Decoded, decodeError, type Decoder, integer, list, object, oneOf, optional, refined } from "./codec.ts";
 import { detail, deviceId, instant, reason, resourceName, sha256Hex, shortText, uuid } from "./formats.ts";
+import { failureReasons, progressCurve } from "./history.ts";
 import {
   FLEET_SIZE_MAX,
   TASK_DEADLINE_MAX_S,
@@ -248,6 +249,9 @@ export const taskHistoryRecord = object({
   /** When it ended, or was found deleted. */
   completedAt: instant,
   lastError: optional(detail),
+  /** Both are absent for a run without a plan, and in the records of older operators. */
+  reasons: optional(failureReasons),
+  progress: optional(progressCurve),
 });
 /** The history record of a run. */
 export type TaskHistoryRecord = Decoded<typeof taskHistoryRecord>;

@@ -4,10 +4,13 @@
  * @module
  */
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
+import type { BucketName } from "../contracts/buckets.ts";
 import type { Heartbeat } from "../contracts/device.ts";
 import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
+import type { ReleaseChangeRecord, RolloutHistoryRecord, TickRecord } from "../contracts/history.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord } from "../contracts/task_run.ts";
+import type { BucketUsage } from "../lib/bus/port.ts";
 import type { ResourceStore } from "./stores/port.ts";
 import type { TaskPlan } from "./tasks/plan.ts";
 import type { LeftOutDevice } from "./tasks/targets.ts";
@@ -63,10 +66,12 @@ export interface TaskOnDevices extends Listing<ReadonlyMap<string, TaskTargetDoc
   readonly leftOut: readonly LeftOutDevice[] | null;
 }
 
-export interface TaskHistory extends Listing<readonly TaskHistoryRecord[]> {
+export interface History<T> extends Listing<readonly T[]> {
   /** The keys of unreadable records. */
   readonly unreadable: readonly string[];
 }
+
+export type TaskHistory = History<TaskHistoryRecord>;
 
 export type DeploymentScope = { readonly deploymentId: string } | { readonly deviceId: string };
 
@@ -89,6 +94,16 @@ export interface FleetAccess {
   task(runId: string): Promise<TaskOnDevices>;
   /** Finished and deleted tasks, newest first. */
   taskHistory(): Promise<TaskHistory>;
+  /** The rollouts of one release name, or of all, newest first. */
+  rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
+  /** In no particular order. */
+  releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
+  /** Replaces the operator's record of the same change, which has no author. Unlike the reads, it throws. */
+  recordReleaseChange(record: ReleaseChangeRecord): Promise<void>;
+  /** The ticks of one schedule name, or of all, in no particular order. */
+  ticks(name?: string): Promise<History<TickRecord>>;
+  /** Leaves out buckets that do not exist. */
+  bucketUsage(): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
   /** Reports disconnects and reconnects until the returned function is called. */
   onConnection(listener: (connected: boolean) => void): () => void;
   close(): Promise<void>;

@@ -23,6 +23,7 @@ export const EXIT = {
   artifactRefused: 8,
   blocked: 9,
   unfinished: 10,
+  urgent: 11,
   defect: EXIT_CODES.internal,
   // What a shell reports for SIGINT and SIGPIPE.
   interrupted: 130,
@@ -43,6 +44,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.artifactRefused, "a device would reject the artifact"],
   [EXIT.blocked, "a release is held, paused or stuck, or a task has ended without meeting the condition"],
   [EXIT.unfinished, "a wait timed out, or a release is still rolling out"],
+  [EXIT.urgent, "status found something that needs a person now"],
   [EXIT.defect, "internal error (a bug in fleetctl)"],
   [EXIT.interrupted, "interrupted (143 for SIGTERM, 129 for SIGHUP)"],
   [EXIT.outputClosed, "the output pipe was closed"],

@@ -21,6 +21,7 @@ import { addGet } from "./commands/get.ts";
 import { addRelease } from "./commands/release.ts";
 import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
+import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
@@ -29,6 +30,7 @@ import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 
 /** In the order of the help. */
 const COMMANDS = [
+  addStatus,
   addGet,
   addDescribe,
   addWatch,
@@ -49,6 +51,7 @@ ${RESOURCE_KINDS.map((kind) => `  ${KINDS[kind].singular.padEnd(12)}${KINDS[kind
 
 const FOOTER = `
 Getting started:
+  fleetctl status                                 see whether anything needs you
   fleetctl get devices                            list the devices and their health
   fleetctl apply -f device-1.yaml                 put a device in a group
   fleetctl apply -f release.yaml --dry-run        preview a release or a deployment
@@ -106,6 +109,7 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     .configureHelp({ subcommandTerm: (command) => command.name() })
     .showHelpAfterError("Run with --help for usage and examples")
     .addHelpText("after", FOOTER);
+  root.hook("preAction", (_, command) => void (runner.command = commandText(command)));
   addConnectionOptions(root);
   for (const add of COMMANDS) add(root, runner);
   try {
@@ -116,6 +120,12 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     await (error.exitCode === 0 ? terminal.out(output) : terminal.err(output));
     return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
   }
+}
+
+/** `fleetctl apply -f release.yaml`. Other options are left out, because everyone can read the history. */
+function commandText(command: Command): string {
+  const files = [command.opts().file ?? []].flat().map((file) => `-f ${file}`);
+  return [...command.parent ? [commandText(command.parent)] : [], command.name(), ...files].join(" ");
 }
 
 function addConnectionOptions(root: Command): void {

@@ -17,12 +17,14 @@ import { DeploymentCache } from "./deployments/deployment_cache.ts";
 import { Deployments } from "./deployments/deployments.ts";
 import { Devices } from "./devices/devices.ts";
 import { FleetCache } from "./devices/fleet_cache.ts";
+import { ReleaseHistory } from "./releases/history.ts";
 import { Releases } from "./releases/releases.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
 import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import type { OperatorContext } from "./runtime/context.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
 import { PACING, type Reconcile, WorkQueue } from "./runtime/work_queue.ts";
+import { recordTicks } from "./schedules/history.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
 
@@ -69,13 +71,14 @@ export class Operator {
       queue: (what, reconcile) => this.#addQueue(what, reconcile),
     };
     // Their sources are first listed in this order.
-    const releases = new Releases(context, (id) => this.#devices.enqueue(id));
+    const releases = new Releases(context, (id) => this.#devices.enqueue(id), new ReleaseHistory(context));
     const onPlacement = (id: string) => this.#deployments.enqueueDevice(id);
     this.#devices = new Devices({ ...context, bounds, releases, onPlacement });
     const deployments = new DeploymentCache(clock);
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules(context);
+    recordTicks(context);
     const isCurrent = () => this.notReady === null;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({

@@ -27,6 +27,9 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
+import type { FleetAccess } from "../fleet_access.ts";
+import { rolloutOf } from "../history/rollouts.ts";
+import { rolloutsSection } from "../history/sections.ts";
 import {
   ageColumn,
   BREAK_TIE_STEP,
@@ -35,12 +38,14 @@ import {
   countsSection,
   type Description,
   type KindDefinition,
+  type LoadedRows,
   metadataFields,
   NAME_COLUMN,
   NO_STATUS_ADVICE,
   NOT_ACCEPTED_ADVICE,
   placementFields,
   placementWarnings,
+  type ResourceRow,
 } from "./kind.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
@@ -76,13 +81,33 @@ spec:
     numberColumn("REV", ({ spec }) => spec.revision),
     numberColumn("PRIORITY", ({ spec }) => spec.priority),
     { title: "STATE", cell: stateCell },
-    { title: "CURRENT", align: "right", cell: ({ status }) => status && `${status.current}/${status.targets}` },
+    {
+      title: "CURRENT",
+      align: "right",
+      cell: ({ status, replaced: counts = status }) => counts && `${counts.current}/${counts.targets}`,
+    },
     numberColumn("UPGRADING", ({ status }) => status?.upgrading),
-    { title: "PROBLEMS", cuttable: true, cell: ({ status }) => toned(status && problemText(status), "bad") },
+    {
+      title: "PROBLEMS",
+      cuttable: true,
+      cell: ({ status, replaced: counts = status }) => toned(counts && problemText(counts), "bad"),
+    },
     ageColumn(nowMs),
   ],
+  loadRows,
   describe,
 };
+
+async function loadRows(releases: readonly AgentRelease[], fleet: FleetAccess): Promise<LoadedRows<AgentRelease>> {
+  const isIdle = (release: AgentRelease) => releaseState(release) === "NoTargets";
+  const idle = releases.filter(isIdle);
+  if (idle.length === 0) return { rows: releases, notes: [] };
+  const { found } = await fleet.rollouts(idle.length === 1 ? idle[0]?.metadata.name : undefined);
+  const rows = releases.map((release) =>
+    isIdle(release) ? { ...release, replaced: rolloutOf(release, found) } : release
+  );
+  return { rows, notes: [] };
+}
 
 function revisionWarnings({ revision }: AgentReleaseSpec, stored: AgentReleaseSpec | undefined): string[] {
   if (stored === undefined || revision >= stored.revision) return [];
@@ -120,7 +145,8 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   return pendingCount(status) > 0 ? "Waiting" : "Stuck";
 }
 
-function stateCell(release: AgentRelease): Cell {
+function stateCell(release: ResourceRow<AgentRelease>): Cell {
+  if (release.replaced !== undefined) return { text: "Replaced", tone: "faint" };
   const state = releaseState(release);
   return { text: state, tone: STATE_TONES[state] };
 }
@@ -135,7 +161,7 @@ export function pendingCount(status: AgentReleaseStatus): number {
 }
 
 /** `1 failed, 2 rolled-back` */
-export function problemText(status: AgentReleaseStatus): string | undefined {
+export function problemText(status: Pick<AgentReleaseStatus, (typeof PROBLEMS)[number]>): string | undefined {
   return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
 }
 
@@ -147,7 +173,8 @@ const ARTIFACT_COLUMNS: readonly Column<ReleaseArtifact>[] = [
   { title: "URL", cell: ({ url }) => url },
 ];
 
-function describe(release: AgentRelease, nowMs: number): Description {
+async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess): Promise<Description> {
+  const replaced = (await loadRows([release], fleet)).rows[0]?.replaced;
   const { metadata, spec, status } = release;
   const fields: Field[] = [
     ...metadataFields(metadata, nowMs),
@@ -155,7 +182,7 @@ function describe(release: AgentRelease, nowMs: number): Description {
     ["Revision", String(spec.revision)],
     ["Priority", String(spec.priority)],
     ...placementFields(spec),
-    ["State", stateCell(release)],
+    ["State", stateCell({ ...release, replaced })],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ["Last error", toned(status?.lastError, "bad")],
   ];
@@ -167,11 +194,12 @@ function describe(release: AgentRelease, nowMs: number): Description {
     ...PROBLEMS.map((name): Count => [kebab(name), status[name], "bad"]),
   ];
   return {
-    data: { release, state: releaseState(release) },
+    data: { release, state: releaseState(release), ...replaced && { replaced } },
     blocks: [
       { fields },
       section("Artifacts", tableBlock(spec.artifacts, ARTIFACT_COLUMNS)),
       countsSection(`fleetctl release devices ${metadata.name}`, counts),
+      rolloutsSection(replaced === undefined ? [] : [replaced], nowMs),
       conditionsSection(status?.conditions, nowMs),
     ],
     advice: releaseAdvice(release),

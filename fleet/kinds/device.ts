@@ -13,6 +13,7 @@ import { type Cell, type Column, type Field, type Tone, toned } from "../display
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../fleet_access.ts";
 import { overdueLiveness } from "../liveness.ts";
+import { failureOf } from "../releases/release_counts.ts";
 import { clockSkewText, deviceAdvice } from "./device_advice.ts";
 import { type DeviceDetails, deviceSections, phaseTone } from "./device_sections.ts";
 import {
@@ -84,7 +85,8 @@ export function deviceReason({ status }: Device): string | undefined {
   if (step !== undefined && step !== "ready") return `waiting at step ${step}`;
   if (desiredReason === "Conflict") return joined(tiedReleases);
   const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
-  return upgrade !== undefined && (hasFailed || !isTerminalPhase(upgrade.phase)) ? upgrade.reason : undefined;
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return upgrade.reason;
+  return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;
 }
 
 const LIVENESS_TONES = { Online: "good", Stale: "busy", Lost: "bad", Unknown: "faint" } as const;

@@ -127,8 +127,11 @@ function startup({ step, blocked }: DeviceStatus): Advice | undefined {
 function failedUpgrade(status: DeviceStatus): Advice | undefined {
   const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
   if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
-  if (upgrade?.phase !== "failed") {
-    return advise(desiredReason, `Release ${desiredRelease} failed here earlier and is not retried automatically`, [
+  const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
+  if (earlier !== undefined || upgrade?.phase !== "failed") {
+    const how = joined([earlier?.reason, earlier?.releaseName && `as ${earlier.releaseName}`]);
+    const failure = withDetail(`Release ${desiredRelease} failed here earlier`, how);
+    return advise(desiredReason, withCause(`${failure} and is not retried automatically`, earlier?.error), [
       `fix the cause, then retry: fleetctl release retry ${desiredRelease}`,
     ]);
   }

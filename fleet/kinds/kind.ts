@@ -5,6 +5,7 @@
  */
 import type { Decoder } from "../../contracts/codec.ts";
 import type { FleetError } from "../../contracts/errors.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { PlacementRule } from "../../contracts/placement.ts";
 import type { Condition, StoredMetadata } from "../../contracts/resource.ts";
 import {
@@ -28,8 +29,13 @@ interface Resource {
   readonly status?: unknown;
 }
 
-/** A resource in a table. Only a device has `heartbeatAtMs`: when the broker received its latest heartbeat. */
-export type ResourceRow<R> = R & { readonly heartbeatAtMs?: number | undefined };
+/** A resource in a table. */
+export type ResourceRow<R> = R & {
+  /** For a device: when the broker received its latest heartbeat. */
+  readonly heartbeatAtMs?: number | undefined;
+  /** For a release that has lost all its targets: how far it got. */
+  readonly replaced?: RolloutHistoryRecord | undefined;
+};
 
 export interface LoadedRows<R> {
   readonly rows: readonly ResourceRow<R>[];

@@ -122,7 +122,7 @@ function describe(task: TaskRun, nowMs: number): Description {
 }
 
 /** A failed task never resumes, so most advice ends with starting a new one. */
-function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
+export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
   if (status === undefined) return [NO_STATUS_ADVICE];
   const { reason } = status;
   if (reason === undefined) return [];

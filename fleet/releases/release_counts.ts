@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
@@ -58,6 +58,13 @@ export function targetState(status: TargetFacts): TargetState | undefined {
   const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
   // A reason from a newer operator: the device is still a target.
   return reason === undefined ? "pending" : STATE_OF_REASON[reason];
+}
+
+/** The attempt that explains a failing device's state: its latest, unless it has tried something else since. */
+export function failureOf(
+  status: DeviceStatus,
+): Pick<EarlierFailure, "releaseName" | "reason" | "error" | "updatedAt"> | undefined {
+  return status.earlierFailures?.find(({ blocking }) => blocking) ?? status.upgrade;
 }
 
 /** Counts of one release. */
@@ -158,8 +165,8 @@ function contributionOf(status: DeviceStatus): Contribution {
   return {
     release: status.desiredRelease,
     state,
-    error: failing ? status.upgrade?.error : undefined,
-    at: failing ? status.upgrade?.updatedAt ?? "" : "",
+    error: failing ? failureOf(status)?.error : undefined,
+    at: failing ? failureOf(status)?.updatedAt ?? "" : "",
     tied: status.tiedReleases ?? NOTHING,
   };
 }

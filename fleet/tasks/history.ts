@@ -10,7 +10,8 @@ import {
   type TaskPlanManifest,
   type TaskRun,
 } from "../../contracts/task_run.ts";
-import { runDeadlineMs, type WaveCounts } from "./run_state.ts";
+import type { Outcomes } from "../history/outcomes.ts";
+import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
 
@@ -94,6 +95,13 @@ export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRu
     completedAt: new Date(deletedAtMs).toISOString(),
     lastError,
   });
+}
+
+/** Adds the failures by reason and the progress curve. */
+export function withOutcomes(record: TaskHistoryRecord, outcomes: Outcomes): TaskHistoryRecord {
+  const { createdAt, failed, reason, startedAt = createdAt } = record;
+  const timedOut = reason !== "Deleted" && isTimeout(reason) ? failed - outcomes.failed.size : 0;
+  return { ...record, reasons: outcomes.reasons(timedOut), progress: outcomes.progress(Date.parse(startedAt)) };
 }
 
 /** Results are late from the deadline or the end of the run, whichever comes first. */

@@ -32,7 +32,7 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     for (const [member, expected] of [["runId", runId], ["attemptId", runId], ["deviceId", deviceId]] as const) {
       if (status[member] !== expected) return { kind: "ignored", problem: `${member}: does not match the key` };
     }
-    if (status.phase === "failed") return { kind: "failed", isLate, error: failureLine(status) };
+    if (status.phase === "failed") return { kind: "failed", isLate, reason: status.reason, error: failureLine(status) };
     return status.phase === "succeeded" && isBackOnline(status) ? { kind: "succeeded", isLate } : { kind: "accepted" };
   },
 };

@@ -27,7 +27,7 @@ export type TaskResult =
   /** The device is working on the attempt, so its intent must stay. */
   | { readonly kind: "accepted" }
   | { readonly kind: "succeeded"; readonly isLate: boolean }
-  | { readonly kind: "failed"; readonly isLate: boolean; readonly error: string };
+  | { readonly kind: "failed"; readonly isLate: boolean; readonly reason?: string | undefined; readonly error: string };
 
 export interface TaskWorkload<Status = unknown> {
   /** The member of a run's spec that selects this workload. */

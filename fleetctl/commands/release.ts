@@ -10,7 +10,7 @@ import { ageOf, counted, kebab } from "../../fleet/display/format.ts";
 import { deviceReason, deviceState } from "../../fleet/kinds/device.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
+import { FAILING_STATES, failureOf, TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
 import { retryOnConflict, writeOnce } from "./changes/write.ts";
@@ -19,6 +19,7 @@ import { listEnvelope } from "../render/output.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { addDevicesCommand, type DevicesOptions, targetOf } from "./arguments.ts";
 import { isSelected, notFound, printTargets } from "./listing.ts";
+import { addReleaseHistory } from "./history.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 
 const HELP = `
@@ -64,6 +65,7 @@ export function addRelease(root: Command, runner: CommandRunner): void {
   addDevicesCommand(release, "AgentRelease", RELEASE_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)
     .action((name: string, options: DevicesOptions) => runner.connected(releaseDevicesCommand, { ...options, name }));
+  addReleaseHistory(release, runner);
 }
 
 export async function changeReleaseCommand(
@@ -175,8 +177,9 @@ function countedAs({ status }: Device): string | undefined {
   return state && kebab(state);
 }
 
-/** A device's latest upgrade may belong to another release. That matters only if it left the device quarantined. */
+/** A device's latest upgrade may belong to another release. That matters only if it is why this one fails. */
 function errorOf({ status }: Device, release: string): string | undefined {
-  const { releaseName = release, error } = status?.upgrade ?? {};
-  return error && (releaseName === release || status?.quarantined) ? error : undefined;
+  if (status === undefined) return undefined;
+  const { releaseName = release, error } = failureOf(status) ?? {};
+  return error && (releaseName === release || FAILING_STATES.has(targetState(status) ?? "pending")) ? error : undefined;
 }

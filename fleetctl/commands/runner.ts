@@ -3,13 +3,24 @@
  *
  * @module
  */
-import { FLEETCTL_PROBLEMS_MAX } from "../../contracts/limits.ts";
+import { basename } from "node:path";
+import { defined } from "../../contracts/defined.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { ChangeAuthor } from "../../contracts/history.ts";
+import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { recordingStore } from "../../fleet/history/release_changes.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { onAbort } from "../../lib/async.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
+import { printable } from "../../lib/printable.ts";
 import type { OnMalformed } from "../connection/open_fleet.ts";
-import type { ConnectionFlags, ConnectionSettings, Environment } from "../connection/settings.ts";
+import {
+  type ConnectionFlags,
+  type ConnectionSettings,
+  type Environment,
+  secretFileOf,
+} from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 
@@ -40,6 +51,8 @@ export class CommandRunner {
   readonly world: FleetctlWorld;
   readonly #flags: () => ConnectionFlags;
   exitCode: ExitCode = EXIT.ok;
+  /** The running command and its manifests, for the history. */
+  command = "fleetctl";
   /** Kept so that an error can name the servers and the login. */
   settings: ConnectionSettings | undefined;
 
@@ -71,6 +84,16 @@ export class CommandRunner {
     return await Promise.race([interrupt.promise, work()]);
   }
 
+  #author({ auth }: ConnectionSettings): ChangeAuthor {
+    const { environment } = this.world;
+    const line = (text = "") => bounded(printable(text.trim()), SHORT_TEXT_MAX_CHARS);
+    return defined({
+      name: line(environment("FLEETCTL_AUTHOR")) || line(environment("USER")) || undefined,
+      login: line(auth.kind === "password" ? auth.user : basename(secretFileOf(auth) ?? "")) || undefined,
+      command: line(this.command),
+    });
+  }
+
   async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
     const { terminal, signal } = this.world;
     const settings = this.settings = await this.interruptible(() => this.world.resolveConnection(this.#flags()));
@@ -80,7 +103,10 @@ export class CommandRunner {
     const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
     try {
       if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
-      this.exitCode = await command({ fleet, terminal });
+      const warn = (name: string, problem: string) =>
+        note(terminal, `warning: the history of release/${name} will not name you as the author: ${problem}`);
+      const store = recordingStore(fleet, this.#author(settings), warn);
+      this.exitCode = await command({ fleet: { ...fleet, store }, terminal });
     } finally {
       for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
         await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);

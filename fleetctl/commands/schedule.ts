@@ -23,6 +23,7 @@ import { addChangeOptions, type ChangeOptions, confirmTasks } from "./changes/co
 import { conflictError } from "./changes/plan.ts";
 import { previewRun, renderTaskPreview } from "./changes/task_preview.ts";
 import { changeFields } from "./changes/write.ts";
+import { addScheduleHistory } from "./history.ts";
 import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 
@@ -61,6 +62,7 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
       .addHelpText("after", EXAMPLES)
       .action((names: string[]) => runner.connected(suspendCommand, { ...targetOf(root, "schedule", names), suspend }));
   }
+  addScheduleHistory(schedule, runner);
 }
 
 async function suspendCommand(

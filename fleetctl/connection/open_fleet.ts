@@ -9,6 +9,7 @@ import type { Decoder } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { heartbeat } from "../../contracts/device.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { historyFilter, releaseChangeKey, releaseChangeRecord, tickRecord } from "../../contracts/history.ts";
 import {
   ATTEMPT_MAX_BYTES,
   DEVICE_DOCUMENT_MAX_BYTES,
@@ -20,12 +21,16 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { openStore } from "../../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
-import type { Bus } from "../../lib/bus/port.ts";
+import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import {
   decodeEntry,
+  readBucketUsage,
   readDeployments,
   readHeartbeatTimes,
+  readHistory,
+  readRollouts,
   readSystemUpgrades,
   readTask,
   readTaskHistory,
@@ -50,14 +55,14 @@ export async function openFleet(settings: ConnectionSettings, onMalformed: OnMal
     // A task's deadline counts from its creation time, which must not depend on this machine's clock.
     const skewMs = await bus.clockSkewMs() ?? 0;
     const nowMs = () => Date.now() - skewMs;
-    return busFleet(bus, await openStore({ bus, onMalformed, nowMs }), nowMs);
+    return busFleet(bus, await openStore({ bus, onMalformed, nowMs }), nowMs, new NatsBucketSpace(bus.core));
   } catch (error) {
     await bus.close();
     throw error;
   }
 }
 
-export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => number): FleetAccess {
+export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => number, space?: BucketSpace): FleetAccess {
   const deviceDocument = <T>(bucket: BucketName, decoder: Decoder<T>, maxBytes: number) => (deviceId: string) => {
     const read = async () => decodeEntry(await (await bus.bucket(bucket)).get(deviceKey(deviceId)), decoder, maxBytes);
     return orUnavailable(read(), { kind: "unavailable" } as const);
@@ -74,6 +79,19 @@ export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => numb
     systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(bus, deviceId), { found: [] }),
     task: (runId) => orUnavailable(readTask(bus, runId), { plan: null, leftOut: null, found: new Map() }),
     taskHistory: () => orUnavailable(readTaskHistory(bus), { found: [], unreadable: [] }),
+    rollouts: (name) => orUnavailable(readRollouts(bus, name), { found: [], unreadable: [] }),
+    releaseChanges: (name) =>
+      orUnavailable(readHistory(bus, historyFilter("change", name), releaseChangeRecord), {
+        found: [],
+        unreadable: [],
+      }),
+    recordReleaseChange: async (record) => {
+      const history = await bus.bucket(BUCKETS.taskHistory);
+      await history.put(releaseChangeKey(record), new TextEncoder().encode(JSON.stringify(record)));
+    },
+    ticks: (name) =>
+      orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
+    bucketUsage: () => orUnavailable(readBucketUsage(space), { found: new Map() }),
     onConnection: (listener) =>
       bus.onStatus(({ kind }) => {
         if (kind === "connected" || kind === "disconnected") listener(kind === "connected");

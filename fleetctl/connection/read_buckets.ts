@@ -5,6 +5,7 @@
  * @module
  */
 import {
+  type BucketName,
   BUCKETS,
   deploymentStatusFilter,
   deviceKey,
@@ -16,6 +17,7 @@ import {
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import { historyFilter, type RolloutHistoryRecord, rolloutHistoryRecord } from "../../contracts/history.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -25,10 +27,11 @@ import {
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
+import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import type {
   DeploymentOnDevice,
   DeploymentScope,
+  History,
   Listing,
   Reported,
   SystemUpgradeOnDevice,
@@ -38,7 +41,7 @@ import type {
 } from "../../fleet/fleet_access.ts";
 import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { LeftOutDevice } from "../../fleet/tasks/targets.ts";
-import type { Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 
 export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
@@ -179,15 +182,39 @@ export async function readIntents(
 }
 
 export async function readTaskHistory(bus: Bus): Promise<TaskHistory> {
-  const found: TaskHistoryRecord[] = [];
+  const { found, unreadable } = await readHistory(bus, "*", taskHistoryRecord);
+  found.sort((a, b) => Date.parse(b.completedAt) - Date.parse(a.completedAt) || (a.runId < b.runId ? -1 : 1));
+  return { found, unreadable };
+}
+
+export async function readRollouts(bus: Bus, name: string | undefined): Promise<History<RolloutHistoryRecord>> {
+  const { found, unreadable } = await readHistory(bus, historyFilter("rollout", name), rolloutHistoryRecord);
+  found.sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt) || b.generation - a.generation);
+  return { found, unreadable };
+}
+
+export async function readHistory<T>(bus: Bus, filter: string, decoder: Decoder<T>) {
+  const found: T[] = [];
   const unreadable: string[] = [];
-  for (const [key, entry] of await snapshotMap(await bus.bucket(BUCKETS.taskHistory), "*")) {
-    const record = decodeEntry(entry, taskHistoryRecord, documentMaxBytes(BUCKETS.taskHistory));
+  for (const [key, entry] of await snapshotMap(await bus.bucket(BUCKETS.taskHistory), filter)) {
+    const record = decodeEntry(entry, decoder, documentMaxBytes(BUCKETS.taskHistory));
     if (record.kind === "value") found.push(record.value);
     else unreadable.push(key);
   }
-  found.sort((a, b) => Date.parse(b.completedAt) - Date.parse(a.completedAt) || (a.runId < b.runId ? -1 : 1));
   return { found, unreadable: unreadable.sort() };
+}
+
+export async function readBucketUsage(space: BucketSpace | undefined): Promise<Listing<Map<BucketName, BucketUsage>>> {
+  const found = new Map<BucketName, BucketUsage>();
+  if (space === undefined) return { found };
+  for (const name of Object.values(BUCKETS)) {
+    try {
+      found.set(name, await space.usage(name));
+    } catch (error) {
+      if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+    }
+  }
+  return { found };
 }
 
 function allKeys(first: ReadonlyMap<string, unknown>, second: ReadonlyMap<string, unknown>): string[] {

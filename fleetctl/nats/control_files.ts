@@ -116,8 +116,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   };
   const fieldsOf = (name: string) => folder.json(name, (value): Record<string, unknown> => Object(value));
   // Fields that a person has added stay.
-  const merge = (name: string, fields: object) =>
-    folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
+  const merge = (name: string, fields: object) => folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
   const forService = (role: keyof typeof USERS, fields: object) =>
     merge(`${role}/${role}.json`, { nats: login(role, USERS[role], `${plan.targetDir}/${role}/`), ...fields });
   // Relative paths, so that a person can keep the folder anywhere.

@@ -23,7 +23,7 @@ import {
 } from "../../fleet/releases/attempt.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import { type FailureMemory, nextFailures } from "./failures.ts";
+import { type FailureMemory, nextFailures, withEarlierFailures } from "./failures.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 
 /** A device info, and when the broker received it. */
@@ -109,7 +109,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       ? null
       : { liveness: previous.liveness, sinceMs: Date.parse(previous.livenessSince) },
   }, bounds);
-  const status = nextDeviceStatus(previous, {
+  const reported = nextDeviceStatus(previous, {
     nowMs,
     generation: device.metadata.generation,
     info: facts.info,
@@ -123,6 +123,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, sharedIdSince),
   });
+  const status = withEarlierFailures(reported, previous, desired?.kind === "release" ? desired.release : undefined);
   return {
     status,
     statusChanged: previous === undefined || !sameJson(previous, status),

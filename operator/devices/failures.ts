@@ -6,9 +6,12 @@
  *
  * @module
  */
-import { type AgentRelease, candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
+import { type AgentRelease, candidateIdentity, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { FAILED_IDENTITIES_MAX } from "../../contracts/limits.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { EARLIER_FAILURES_MAX, FAILED_IDENTITIES_MAX, HISTORY_ERROR_MAX_CHARS } from "../../contracts/limits.ts";
 import { NOT_RETRIED_MAX } from "../../contracts/limits_artifacts.ts";
 
 /** The failures recorded in a device's status. */
@@ -78,4 +81,41 @@ function withoutGone(notRetried: readonly string[], releases: Iterable<AgentRele
     }
   }
   return notRetried.filter((known) => released.has(known)).slice(-NOT_RETRIED_MAX);
+}
+
+type Binary = { readonly [K in "targetVersion" | "artifactSha256"]?: string | undefined };
+
+function isSameBinary(a: Binary, b: Binary | undefined): boolean {
+  return a.targetVersion === b?.targetVersion && a.artifactSha256 === b?.artifactSha256;
+}
+
+/**
+ * Keeps the reason for a failure once an attempt of another binary has replaced its report.
+ *
+ * @param release The device's desired release; undefined while that is unknown
+ */
+export function withEarlierFailures(
+  status: DeviceStatus,
+  previous: DeviceStatus | undefined,
+  release: AgentRelease | undefined,
+): DeviceStatus {
+  const failures: EarlierFailure[] = [...previous?.earlierFailures ?? []];
+  if (previous?.upgrade?.phase === "failed" || previous?.upgrade?.phase === "rollback-failed") {
+    const { artifactSha256, reason, releaseName, targetVersion, updatedAt } = previous.upgrade;
+    const error = previous.upgrade.error && bounded(previous.upgrade.error, HISTORY_ERROR_MAX_CHARS);
+    if (targetVersion !== undefined && artifactSha256 !== undefined) {
+      failures.push(defined({ targetVersion, artifactSha256, releaseName, reason, error, updatedAt }));
+    }
+  }
+  const kept = failures.filter((failure) => !isSameBinary(failure, status.upgrade)).slice(-EARLIER_FAILURES_MAX);
+  if (kept.length === 0) return status;
+  const wanted = release && {
+    targetVersion: release.spec.version,
+    artifactSha256: matchArtifact(release.spec.artifacts, status.arch ?? "", status.form ?? "")?.sha256,
+  };
+  const earlierFailures = kept.map(({ blocking, ...failure }) => {
+    const isWanted = wanted === undefined ? blocking : isSameBinary(failure, wanted);
+    return isWanted && status.desiredReason === "Failed" ? { ...failure, blocking: true } : failure;
+  });
+  return { ...status, earlierFailures };
 }

@@ -16,18 +16,21 @@ import { isSameSpec } from "../devices/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../runtime/context.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 import { StatusWriter } from "../runtime/status_write.ts";
+import type { ReleaseHistory } from "./history.ts";
 
 /** Reconciles releases, by name. */
 export class Releases {
   readonly #context: OperatorContext;
   readonly #enqueueDevice: (id: string) => void;
+  readonly #history: ReleaseHistory | undefined;
   readonly #queue: Queue;
   readonly #status: StatusWriter<"AgentRelease">;
   readonly #stored: RecentReads<AgentRelease | null>;
 
-  constructor(context: OperatorContext, enqueueDevice: (id: string) => void) {
+  constructor(context: OperatorContext, enqueueDevice: (id: string) => void, history?: ReleaseHistory) {
     const { clock, fleet, inform, queue, store } = this.#context = context;
     this.#enqueueDevice = enqueueDevice;
+    this.#history = history;
     this.#queue = queue("release", (name) => this.reconcile(name));
     this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
     this.#stored = new RecentReads((name) => store.get("AgentRelease", name), RELEASE_REREAD_MS, clock);
@@ -40,6 +43,7 @@ export class Releases {
 
   enqueue(name: string): void {
     this.#queue.add(name);
+    this.#history?.onCounts(name);
   }
 
   /** Checks the cached spec against the store, so that a lagging watch starts no attempt of a paused or deleted release. */
@@ -66,6 +70,7 @@ export class Releases {
 
   #onChange(name: string, { resource, problem }: Partial<StoreEntry<"AgentRelease">>): void {
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
+    if (problem === undefined) this.#history?.beforeChange(name, resource ?? null);
     const before = fleet.release(name);
     const wasUnreadable = fleet.unreadableReleases.has(name);
     if (resource === undefined) {

@@ -142,7 +142,8 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
     case BUCKETS.systemUpgradeIntent:
       return { write: "createIntent", name, attempt: document };
     case BUCKETS.taskHistory:
-      return { write: "writeHistory", name, record: document };
+      // The other records repeat what the statuses say.
+      return name === document.runId ? { write: "writeHistory", name, record: document } : null;
     default:
       return { write: `put ${bucket}`, name, document };
   }

@@ -9,8 +9,14 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
-import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord } from "../../fleet/tasks/history.ts";
-import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import { Outcomes } from "../../fleet/history/outcomes.ts";
+import {
+  deletedUnplanned,
+  deletedWhileRunning,
+  historyRecord,
+  isNewerRecord,
+  withOutcomes,
+} from "../../fleet/tasks/history.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -63,26 +69,38 @@ export class RunHistory {
     const ended = run === undefined ? null : historyRecord(run);
     if (ended !== null) return ended;
     const deletedAtMs = this.#context.time.nowMs();
-    try {
-      const plan = await readPlan(this.#context, runId);
-      if (plan !== null) return await this.#count(plan, deletedAtMs);
-    } catch (error) {
-      if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
-    }
-    return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
+    const counted = await this.#count(runId, deletedAtMs);
+    if (counted === null) return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
+    const { manifest, outcomes, progress: { counts, lastError } } = counted;
+    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError }), outcomes);
   }
 
-  async #count(plan: TaskPlan, deletedAtMs: number): Promise<TaskHistoryRecord> {
-    const { expiresAt, runId, spec } = plan.manifest;
-    const progress = new RunProgress(plan);
+  /** Counts the results that arrived before `endMs` and the deadline. @returns null if the run has no readable plan */
+  async #count(runId: string, endMs: number) {
+    const plan = await readPlan(this.#context, runId).catch((error) => {
+      if (isFleetError(error, "E_TASK_PLAN_LOST")) return null;
+      throw error;
+    });
+    if (plan === null) return null;
+    const { manifest } = plan;
+    const outcomes = new Outcomes();
+    const progress = new RunProgress(plan, outcomes);
     for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
     await new RunResults(this.#context, {
       runId,
-      workload: workloadOf(spec),
-      lateFromMs: Math.min(deletedAtMs, Date.parse(expiresAt)),
+      workload: workloadOf(manifest.spec),
+      lateFromMs: Math.min(endMs, Date.parse(manifest.expiresAt)),
       onResult: (deviceId, result, receivedAtMs) => progress.take(deviceId, result, receivedAtMs),
     }).list();
-    return deletedWhileRunning(plan.manifest, { deletedAtMs, ...progress.counts, lastError: progress.lastError });
+    return { manifest, outcomes, progress };
+  }
+
+  /** Adds the reasons and the curve. They are read once, because the statuses expire long before the record. */
+  async #detailed(record: TaskHistoryRecord, stored: TaskHistoryRecord | undefined): Promise<TaskHistoryRecord> {
+    if (record.progress !== undefined) return record;
+    if (stored?.reason === record.reason) return { ...stored, ...record };
+    const counted = await this.#count(record.runId, Date.parse(record.completedAt));
+    return counted === null ? record : withOutcomes(record, counted.outcomes);
   }
 
   /** @returns false after a conflict */
@@ -96,7 +114,7 @@ export class RunHistory {
       return true;
     }
     if (stored !== null && !isNewerRecord(record, stored.record)) return true;
-    const bytes = documentBytes(record);
+    const bytes = documentBytes(await this.#detailed(record, stored?.record));
     const written = await (await bucket(BUCKETS.taskHistory)).update(runKey(runId), bytes, stored?.revision ?? 0);
     return written.ok || wasObserved(written);
   }

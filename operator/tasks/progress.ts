@@ -5,6 +5,7 @@
  */
 import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { Outcomes } from "../../fleet/history/outcomes.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
@@ -113,6 +114,7 @@ interface RunError {
  */
 export class RunProgress {
   readonly #plan: TaskPlan;
+  readonly #outcomes: Outcomes | undefined;
   /** Canaries first, then the others. */
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
@@ -122,7 +124,9 @@ export class RunProgress {
   #latestError: RunError | null = null;
   #lastResultMs = 0;
 
-  constructor(plan: TaskPlan) {
+  /** @param outcomes Receives each result that counts */
+  constructor(plan: TaskPlan, outcomes?: Outcomes) {
+    this.#outcomes = outcomes;
     this.#plan = plan;
     for (const id of plan.canaries) this.#index.set(id, this.#index.size);
     for (const id of plan.others) this.#index.set(id, this.#index.size);
@@ -167,6 +171,7 @@ export class RunProgress {
     if (result.kind === "ignored") return;
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;
     this.#lastResultMs = Math.max(this.#lastResultMs, receivedAtMs);
+    this.#outcomes?.add(deviceId, { ...result, atMs: receivedAtMs });
     if (result.kind !== "failed") return;
     const error = { deviceId, error: result.error, receivedAtMs };
     if (this.#latestError === null || isLater(error, this.#latestError)) this.#latestError = error;

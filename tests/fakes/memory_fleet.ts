@@ -82,7 +82,7 @@ export class MemoryFleet {
       onMalformed: (...args) => this.onMalformed?.(...args),
       newUid: () => `00000000-0000-4000-8000-${String(++uids).padStart(12, "0")}`,
     });
-    this.access = busFleet(bus, this.store, () => FLEET_NOW_MS);
+    this.access = busFleet(bus, this.store, () => FLEET_NOW_MS, bus.space);
   }
 
   /** An empty fleet. */

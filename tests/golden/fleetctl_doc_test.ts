@@ -15,7 +15,7 @@ import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { parseLine } from "../fakes/memory_fleetctl.ts";
 
-const PAGES = ["", "/manifests", "/tasks", "/schedules", "/artifacts", "/advice", "/scripting"];
+const PAGES = ["", "/manifests", "/tasks", "/schedules", "/artifacts", "/advice", "/scripting", "/status", "/history"];
 const DOC = PAGES.map((page) => Deno.readTextFileSync(new URL(`../../docs/fleetctl${page}.md`, import.meta.url))).join(
   "\n",
 );
@@ -44,6 +44,9 @@ Deno.test("docs/fleetctl.md names every command, option, count and exit code", a
     "task watch",
     "task devices",
     "task history",
+    "status",
+    "release history",
+    "schedule history",
     "schedule run-now",
     "schedule suspend",
     "schedule resume",

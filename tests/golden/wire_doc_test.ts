@@ -26,6 +26,13 @@ import {
   fleetDeploymentSpec,
   fleetDeploymentStatus,
 } from "../../contracts/fleet_deployment.ts";
+import {
+  failureReasons,
+  progressCurve,
+  releaseChangeRecord,
+  rolloutHistoryRecord,
+  tickRecord,
+} from "../../contracts/history.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
@@ -75,6 +82,11 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   fleetDeploymentStatus,
   heartbeat,
   podmanV0,
+  failureReasons,
+  progressCurve,
+  releaseChangeRecord,
+  rolloutHistoryRecord,
+  tickRecord,
   selfTestReport,
   storedMetadata,
   systemUpgradeAttempt,
@@ -95,7 +107,17 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
 const WITHOUT_STRUCTURE = ["updaterRequest", "updaterResponse"];
 
 /** Members whose own members have a table of their own. */
-const ELSEWHERE = new Set(["transaction.status", "systemUpgrade", "spec", "template", "conditions", "podmanV0"]);
+const ELSEWHERE = new Set([
+  "transaction.status",
+  "systemUpgrade",
+  "spec",
+  "template",
+  "conditions",
+  "podmanV0",
+  "previous",
+  "reasons",
+  "progress",
+]);
 
 const page = await readWirePages();
 

@@ -353,6 +353,56 @@ spec:
                     minLength: 1
                     maxLength: 64
                     pattern: ^[0-9a-f]{64}$
+                earlierFailures:
+                  description: Binaries that failed before the latest attempt, newest last. Up to 8 items.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required:
+                      - targetVersion
+                      - artifactSha256
+                      - updatedAt
+                    properties:
+                      targetVersion:
+                        description: The version that failed. A semantic version such as 1.4.0, up to 64 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                      artifactSha256:
+                        description: The digest of its binary. A SHA-256 in lower-case hexadecimal, up to 64 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^[0-9a-f]{64}$
+                      releaseName:
+                        description: The release that started the attempt. A resource name (lower-case letters, digits, inner hyphens and dots),
+                          up to 253 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                      reason:
+                        description: Why it failed. A PascalCase reason, up to 128 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^[A-Z][A-Za-z0-9]*$
+                      error:
+                        description: The start of the error message. Text, up to 1024 characters.
+                        type: string
+                        maxLength: 1024
+                      updatedAt:
+                        description: When it failed. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      blocking:
+                        description: Whether this failure is why the desired release is Failed.
+                        type: boolean
                 sharedIdSince:
                   description: When two machines were first seen using this id. Cleared when a person confirms one. A UTC time such as
                     2026-01-31T12:00:00.000Z.

@@ -8,7 +8,7 @@ import type { ResourceKind, StoredMetadata } from "../../../contracts/resource.t
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../../fleet/stores/port.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
-import { type FieldChange, fieldChanges } from "./field_changes.ts";
+import { type FieldChange, fieldChanges } from "../../../fleet/display/field_changes.ts";
 
 /** What applying a document did, or would do. `apply -o json` prints it. */
 export interface ApplyResult {

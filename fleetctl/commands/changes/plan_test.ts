@@ -5,7 +5,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { release } from "../../../tests/fakes/operator_samples.ts";
 import type { InputOf, ReleaseInput } from "../../manifest/decode_manifest.ts";
-import { fieldChangeText } from "./field_changes.ts";
+import { fieldChangeText } from "../../../fleet/display/field_changes.ts";
 import { planApply } from "./plan.ts";
 
 const UID = "3f1d7a52-1f0e-4c77-9f5e-6d6a4f0c9b11";

@@ -12,7 +12,7 @@ import { printable } from "../../../lib/printable.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { indentedLines } from "../../render/description.ts";
 import type { Paint } from "../../render/terminal.ts";
-import { type FieldChange, fieldChangeText } from "./field_changes.ts";
+import { type FieldChange, fieldChangeText } from "../../../fleet/display/field_changes.ts";
 import {
   type DeploymentImpact,
   type DeviceImpact,

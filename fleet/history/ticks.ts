@@ -1,0 +1,31 @@
+/**
+ * What became of a schedule's ticks. Its status knows only the latest run and the latest skip.
+ *
+ * @module
+ */
+import { HISTORY_SCHEMA, type TickRecord } from "../../contracts/history.ts";
+import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+
+export function tickRecords(
+  { metadata: { name, uid }, status: { lastRun, lastSkipped } = {} }: TaskSchedule,
+): TickRecord[] {
+  const records: TickRecord[] = [];
+  const head = { schema: HISTORY_SCHEMA, name, uid };
+  if (lastRun !== undefined) records.push({ ...head, dueAt: lastRun.dueAt, manual: lastRun.manual, run: lastRun.name });
+  if (lastSkipped !== undefined) {
+    const { dueAt, manual, message, reason } = lastSkipped;
+    records.push({ ...head, dueAt, manual, skipped: { reason, message } });
+  }
+  return records;
+}
+
+/** `outcome` is undefined for a skipped tick, and while its run is active. */
+export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | undefined };
+
+/** Newest first. */
+export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
+  const byName = new Map(runs.map((run) => [run.name, run]));
+  return ticks.map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
+    .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));
+}

@@ -1,0 +1,86 @@
+/**
+ * A problem that needs a person, and the wording that several kinds of findings share. The text may come from a device
+ * and is not escaped: that is the renderer's job.
+ *
+ * @module
+ */
+import type { Condition } from "../../contracts/resource.ts";
+import { counted } from "../display/format.ts";
+import type { Tally } from "./tally.ts";
+
+/** In the order of a report: what can still be stopped comes first. Scripts match on these. */
+export const FINDING_CODES = [
+  "OperatorDown",
+  "ReleaseFailing",
+  "RebootsOverdue",
+  "DevicesQuarantined",
+  "DeploymentFailing",
+  "DevicesSilent",
+  "SiteSilent",
+  "BucketFull",
+  "CredentialsExpire",
+  "ReleaseHeld",
+  "RunFailing",
+  "RunFailed",
+  "RunBlocked",
+  "ReleaseStuck",
+  "ReleasePaused",
+  "DevicesIneligible",
+  "Conflict",
+  "NotAccepted",
+  "ScheduleLate",
+  "TickSkipped",
+  "SharedId",
+  "GroupsUnknown",
+] as const;
+
+export interface Finding {
+  readonly code: (typeof FINDING_CODES)[number];
+  /** Whether it is worth waking someone. */
+  readonly urgent: boolean;
+  /** `fleet`, or a kind and a name, such as `release/agent-1-5` or `site/harbour`. */
+  readonly subject: string;
+  readonly what: string;
+  /** The cause and the evidence, one line each. */
+  readonly why: readonly string[];
+  /** From a stored document, so it does not depend on when someone looks. Undefined if none records it. */
+  readonly since: string | undefined;
+  /** What happens if nobody acts. */
+  readonly next: string;
+  readonly command: string;
+}
+
+/** Zero stands for an unknown time. */
+export function instantOf(atMs: number | undefined): string | undefined {
+  return atMs ? new Date(atMs).toISOString() : undefined;
+}
+
+export function conditionOf(
+  { status }: { readonly status?: { readonly conditions?: readonly Condition[] } },
+  type: string,
+): Condition | undefined {
+  return status?.conditions?.find((condition) => condition.type === type);
+}
+
+/** How many reasons a finding lists. Its command shows the rest. */
+const REASONS_SHOWN_MAX = 3;
+
+/** What the failed devices have in common, and their most frequent reasons. */
+export function failureLines(tally: Tally | undefined, fallback: string | undefined): string[] {
+  if (!tally?.outcomes.failed.size) return fallback === undefined ? [] : [fallback];
+  const { failed, succeeded } = tally.outcomes;
+  const lines = tally.outcomes.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
+    const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
+    // The errors of a run start with their reason.
+    const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;
+    return `${reason} on ${where}${cause && cause !== reason ? `: ${cause}` : ""}`;
+  });
+  const common = tally.commonTrait();
+  if (common === undefined) return lines;
+  const share = common.failed === failed.size ? `All ${failed.size}` : `${common.failed} of ${failed.size}`;
+  const left = common.unfinished === 0 ? "" : `; ${counted(common.unfinished, "such device")} still to go`;
+  return [
+    `${share} have ${common.trait}, against ${common.succeeded} of the ${succeeded.size} that succeeded${left}`,
+    ...lines,
+  ];
+}

@@ -1,0 +1,219 @@
+/**
+ * Findings about the fleet itself: its operator, its storage, its sites and its devices.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import {
+  BUCKET_FULL_PERCENT,
+  CREDENTIALS_EXPIRY_URGENT_MS,
+  CREDENTIALS_EXPIRY_WARNING_MS,
+  FLEET_SILENT_PERCENT,
+  LIVENESS_OVERDUE_MS,
+  OPERATOR_DOWN_AFTER_MS,
+  QUARANTINED_URGENT_MIN,
+  RELEASE_FAILING_WINDOW_MS,
+  SILENCE_URGENT_AFTER_MS,
+  SILENCE_URGENT_FOR_MS,
+  URGENT_DEVICES_MIN,
+} from "../../contracts/limits.ts";
+import { age, byteSize, counted, joined } from "../display/format.ts";
+import { KINDS } from "../kinds/registry.ts";
+import { runDeadlineMs, someNames } from "../tasks/run_state.ts";
+import { conditionOf, type Finding, instantOf } from "./finding.ts";
+import { SITE_LABEL } from "./fleet_counts.ts";
+import type { FleetView, OverdueWork } from "./fleet_view.ts";
+
+export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
+  return [operatorDown, silence, quarantined, credentials, fullBuckets, notAccepted, unmanageable].flatMap((
+    find,
+  ) => [...find(view, nowMs)]);
+}
+
+function* overdueWork(view: FleetView): Iterable<OverdueWork> {
+  yield* view.overdue;
+  for (const resources of [view.releases, view.deployments, view.runs, view.schedules]) {
+    for (const { kind, metadata: { creationTimestamp, generation, name }, status } of resources.values()) {
+      const subject = `${KINDS[kind].singular}/${name}`;
+      if (status === undefined) yield { what: `${subject} has no status`, sinceMs: Date.parse(creationTimestamp) };
+      else if ((status.observedGeneration ?? generation) < generation) {
+        yield { what: `The change to ${subject} has not taken effect`, sinceMs: undefined };
+      }
+    }
+  }
+  for (const [name, run] of view.runs) {
+    if (run.status?.completedAt !== undefined) continue;
+    yield { what: `task/${name} has not ended at its deadline`, sinceMs: runDeadlineMs(run) };
+  }
+}
+
+/** Operators publish nothing about themselves, so only work left undone shows that none is running. */
+function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
+  const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
+  const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));
+  if (oldest === undefined || waitedMs(oldest) < LIVENESS_OVERDUE_MS) return;
+  const urgent = waitedMs(oldest) >= OPERATOR_DOWN_AFTER_MS;
+  yield {
+    code: "OperatorDown",
+    urgent,
+    subject: "fleet",
+    what: urgent ? "fleet-operator is not running, or cannot write" : "fleet-operator has not caught up yet",
+    why: [oldest.what],
+    since: instantOf(oldest.sinceMs),
+    next: "Devices keep running, but nothing new starts and this report goes out of date",
+    command: "systemctl status fleet-operator",
+  };
+}
+
+function* silence({ counts }: FleetView, nowMs: number): Iterable<Finding> {
+  const [fromMs, toMs] = [nowMs - SILENCE_URGENT_FOR_MS, nowMs - SILENCE_URGENT_AFTER_MS];
+  const next = "Each device catches up by itself when it reconnects";
+  const sites = counts.silentSites();
+  const recent = sites.filter(({ together }) => together.firstMs >= fromMs && together.firstMs <= toMs);
+  const burst = counts.largestSilence(fromMs, toMs);
+  // One dark site is that site's problem. Several at once, or devices all over, point to the centre.
+  const scattered = (burst?.count ?? 0) - recent.reduce((most, { silent }) => Math.max(most, silent), 0);
+  const isCentral = burst !== undefined && scattered >= URGENT_DEVICES_MIN &&
+    100 * scattered > FLEET_SILENT_PERCENT * counts.devices;
+  for (const entry of sites) {
+    const { devices, site, together } = entry;
+    const urgent = recent.includes(entry);
+    if (urgent && isCentral) continue;
+    yield {
+      code: "SiteSilent",
+      urgent,
+      subject: `site/${site}`,
+      what: `${together.count} of ${devices} devices fell silent together`,
+      why: [
+        `All stopped within ${age(together.lastMs - together.firstMs + 1_000)}, so check the site's power and network`,
+      ],
+      since: instantOf(together.firstMs),
+      next,
+      command: `fleetctl get devices -l ${SITE_LABEL}=${site}`,
+    };
+  }
+  const common = { code: "DevicesSilent", subject: "fleet", next, command: "fleetctl get devices" } as const;
+  if (isCentral) {
+    const dark = recent.length === 0 ? [] : [`Silent sites: ${someNames(recent.map(({ site }) => site))}`];
+    yield {
+      ...common,
+      urgent: true,
+      what: `${burst.count} of ${counts.devices} devices fell silent within ${
+        age(burst.lastMs - burst.firstMs + 1_000)
+      }`,
+      why: ["No single site explains it, so check NATS, its certificate, DNS and the firewall", ...dark],
+      since: instantOf(burst.firstMs),
+    };
+  } else if (counts.silent > sites.reduce((sum, { silent }) => sum + silent, 0)) {
+    yield {
+      ...common,
+      urgent: false,
+      what: `No heartbeat from ${counts.silent} of ${counted(counts.devices, "device")}`,
+      why: ["A silent device is off, has no network, or cannot log in to NATS"],
+      since: instantOf(counts.longestSilentSinceMs),
+    };
+  }
+}
+
+function namesOf(devices: readonly Device[]): string {
+  return someNames(devices.map(({ metadata }) => metadata.name));
+}
+
+function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
+  const byRelease = Map.groupBy(view.notable("quarantined"), ({ status }) => status?.upgrade?.releaseName);
+  for (const [name, devices] of byRelease) {
+    const times = devices.flatMap(({ status }) => status?.upgrade?.updatedAt ?? []).sort();
+    const urgent = times.filter((at) =>
+      nowMs - Date.parse(at) <= RELEASE_FAILING_WINDOW_MS
+    ).length >= QUARANTINED_URGENT_MIN;
+    const isSpreading = name !== undefined && view.releases.get(name)?.spec.paused === false &&
+      view.releaseCounts.countsOf(name).pending > 0;
+    yield {
+      code: "DevicesQuarantined",
+      urgent,
+      subject: name === undefined ? "fleet" : `release/${name}`,
+      what: `${counted(devices.length, "device")} could not restore the previous agent`,
+      why: [joined([namesOf(devices), devices[0]?.status?.upgrade?.error], ": ") ?? ""],
+      since: times[0],
+      next: "Each refuses all upgrades until root runs 'fleet-updater repair' on it",
+      command: urgent && isSpreading
+        ? `fleetctl release pause ${name}`
+        : `fleetctl describe device ${devices[0]?.metadata.name}`,
+    };
+  }
+}
+
+function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iterable<Finding> {
+  const atMs = counts.credentialsExpireAtMs;
+  if (atMs === undefined || atMs - nowMs >= CREDENTIALS_EXPIRY_WARNING_MS) return;
+  const urgent = atMs - nowMs < CREDENTIALS_EXPIRY_URGENT_MS;
+  const withinMs = urgent ? CREDENTIALS_EXPIRY_URGENT_MS : CREDENTIALS_EXPIRY_WARNING_MS;
+  const devices = counted(counts.credentialsExpiringBefore(nowMs + withinMs), "device");
+  yield {
+    code: "CredentialsExpire",
+    urgent,
+    subject: "fleet",
+    what: `A credential or certificate expires within ${age(withinMs)} on ${devices}`,
+    why: [`The first ${atMs < nowMs ? "expired" : "expires"} at ${instantOf(atMs)}, on ${firstToExpire}`],
+    since: instantOf(atMs - withinMs),
+    next: "Unless it is renewed, the device cannot reconnect and needs a visit",
+    command: `fleetctl describe device ${firstToExpire}`,
+  };
+}
+
+function* fullBuckets({ buckets }: FleetView): Iterable<Finding> {
+  for (const [name, { maxBytes, usedBytes }] of buckets) {
+    if (100 * usedBytes <= BUCKET_FULL_PERCENT * maxBytes) continue;
+    yield {
+      code: "BucketFull",
+      urgent: true,
+      subject: `bucket/${name}`,
+      what: `${byteSize(usedBytes)} of ${byteSize(maxBytes)} are in use`,
+      why: ["Its size follows fleetSize in the operator's configuration; raise that, then restart the operator"],
+      since: undefined,
+      next: "NATS refuses writes to a full bucket, so changes and reports stop getting through",
+      command: "systemctl restart fleet-operator",
+    };
+  }
+}
+
+function* notAccepted({ deployments, releases, schedules }: FleetView): Iterable<Finding> {
+  for (const resource of [...releases.values(), ...deployments.values(), ...schedules.values()]) {
+    const accepted = conditionOf(resource, "Accepted");
+    if (accepted?.status !== "False") continue;
+    const subject = `${KINDS[resource.kind].singular}/${resource.metadata.name}`;
+    yield {
+      code: "NotAccepted",
+      urgent: false,
+      subject,
+      what: "The operator does not accept its spec",
+      why: [accepted.message],
+      since: accepted.lastTransitionTime,
+      next: "It reaches no device until the spec is corrected",
+      command: `fleetctl describe ${subject}`,
+    };
+  }
+}
+
+/** Devices for which the operator makes no decisions. */
+function* unmanageable(view: FleetView): Iterable<Finding> {
+  const kinds = [
+    ["SharedId", "sharedId", "UniqueId", "Several machines share the id of", "each has its own id and is confirmed"],
+    ["GroupsUnknown", "groupsUnknown", "GroupsKnown", "Cannot read the groups of", "the group source is fixed"],
+  ] as const;
+  for (const [code, kind, type, problem, remedy] of kinds) {
+    const devices = view.notable(kind);
+    if (devices.length === 0) continue;
+    const conditions = devices.flatMap((device) => conditionOf(device, type) ?? []);
+    yield {
+      code,
+      urgent: false,
+      subject: "fleet",
+      what: `${problem} ${counted(devices.length, "device")}: ${namesOf(devices)}`,
+      why: conditions.slice(0, 1).map(({ message }) => message),
+      since: conditions.map(({ lastTransitionTime }) => lastTransitionTime).sort()[0],
+      next: `They get no upgrades until ${remedy}`,
+      command: `fleetctl describe device ${devices[0]?.metadata.name}`,
+    };
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Everything that a status report is made from. `readFleetView` fills it once; a long-running client can feed it from
+ * watches instead. Devices are counted as they change, so a report never walks the fleet.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { BucketName } from "../../contracts/buckets.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { TaskRun } from "../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { BucketUsage } from "../../lib/bus/port.ts";
+import { releaseOutcome } from "../history/rollouts.ts";
+import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
+import { FleetCounts } from "./fleet_counts.ts";
+import type { RunTally } from "./run_tally.ts";
+import { Tally } from "./tally.ts";
+
+/** Something that a running operator would have done by now. */
+export interface OverdueWork {
+  readonly what: string;
+  /** Undefined if no document records it. */
+  readonly sinceMs: number | undefined;
+}
+
+/** The kinds of devices that findings name one by one. */
+const NOTABLE = {
+  quarantined: ({ status }: Device) => status?.quarantined === true,
+  sharedId: ({ status }: Device) => status?.sharedIdSince !== undefined,
+  groupsUnknown: ({ status }: Device) => status?.conditions?.some(({ type }) => type === "GroupsKnown") === true,
+};
+type Notable = keyof typeof NOTABLE;
+
+export class FleetView {
+  // By name.
+  readonly releases = new Map<string, AgentRelease>();
+  readonly deployments = new Map<string, FleetDeployment>();
+  readonly runs = new Map<string, TaskRun>();
+  readonly schedules = new Map<string, TaskSchedule>();
+  // By UID. Without its tally, a run or deployment is reported from its status alone.
+  readonly runTallies = new Map<string, RunTally>();
+  readonly deploymentTallies = new Map<string, Tally>();
+
+  buckets: ReadonlyMap<BucketName, BucketUsage> = new Map();
+  /** What the resources alone do not show. */
+  overdue: OverdueWork[] = [];
+
+  readonly counts = new FleetCounts();
+  readonly releaseCounts = new ReleaseCounts();
+  readonly #devices = new Map<string, Device>();
+  readonly #releaseTallies = new Map<string, Tally>();
+  readonly #notable = new Map(Object.keys(NOTABLE).map((kind) => [kind as Notable, new Set<Device>()]));
+  /** Online devices, by when their credentials expire. */
+  readonly #expiring = new Map<number, Set<string>>();
+
+  get devices(): ReadonlyMap<string, Device> {
+    return this.#devices;
+  }
+
+  /** Null removes the device. */
+  putDevice(name: string, device: Device | null): void {
+    const before = this.#devices.get(name) ?? null;
+    this.counts.replace(before, device);
+    if (before !== null) this.#count(before, -1);
+    if (device === null) this.#devices.delete(name);
+    else {
+      this.#devices.set(name, device);
+      this.#count(device, 1);
+    }
+    for (const release of this.releaseCounts.set(name, device?.status)) {
+      if (this.releaseCounts.countsOf(release).targets === 0) this.#releaseTallies.delete(release);
+    }
+  }
+
+  releaseTally(name: string): Tally {
+    return this.#releaseTallies.get(name) ?? new Tally();
+  }
+
+  /** Sorted by name. */
+  notable(kind: Notable): Device[] {
+    return [...this.#notable.get(kind) ?? []].sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
+  }
+
+  /** An online device whose credentials expire first. */
+  get firstToExpire(): string | undefined {
+    return this.#expiring.get(this.counts.credentialsExpireAtMs ?? NaN)?.values().next().value;
+  }
+
+  #count(device: Device, by: 1 | -1): void {
+    const { metadata: { name }, status } = device;
+    if (status === undefined) return;
+    const change = by > 0 ? "add" : "delete";
+    for (const [kind, devices] of this.#notable) if (NOTABLE[kind](device)) devices[change](device);
+    if (status.liveness === "Online" && status.credentialsExpireAt !== undefined) {
+      const atMs = new Date(status.credentialsExpireAt).setUTCMilliseconds(0);
+      const names = this.#expiring.get(atMs) ?? new Set();
+      names[change](name);
+      if (names.size === 0) this.#expiring.delete(atMs);
+      else this.#expiring.set(atMs, names);
+    }
+    const state = targetState(status);
+    if (status.desiredRelease === undefined || state === undefined || state === "ineligible") return;
+    const tally = this.releaseTally(status.desiredRelease);
+    this.#releaseTallies.set(status.desiredRelease, tally);
+    tally.add(name, device, releaseOutcome(status, state), by);
+  }
+}

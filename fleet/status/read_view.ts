@@ -1,0 +1,96 @@
+/**
+ * Fills a {@link FleetView} by reading the fleet once.
+ *
+ * @module
+ */
+import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import type { TaskRun } from "../../contracts/task_run.ts";
+import { deploymentTargetState } from "../deployments/deployment_counts.ts";
+import { type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { overdueLiveness } from "../liveness.ts";
+import { lateFromMs } from "../tasks/history.ts";
+import { FleetView } from "./fleet_view.ts";
+import { RunTally } from "./run_tally.ts";
+import { Tally } from "./tally.ts";
+import { reportedRuns } from "./task_findings.ts";
+
+/** Each reader below returns the problem that kept it from reading, if there was one. */
+type Problem = Promise<string | undefined>;
+
+/** `unchecked` lists what could not be read, and so may hide a finding. */
+export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetView; unchecked: string[] }> {
+  const { store } = fleet;
+  const view = new FleetView();
+  for (const release of await store.list("AgentRelease")) view.releases.set(release.metadata.name, release);
+  for (const deployment of await store.list("FleetDeployment")) {
+    view.deployments.set(deployment.metadata.name, deployment);
+  }
+  for (const run of await store.list("TaskRun")) view.runs.set(run.metadata.name, run);
+  for (const schedule of await store.list("TaskSchedule")) view.schedules.set(schedule.metadata.name, schedule);
+  const listedAtMs = fleet.nowMs();
+  for (const device of await store.list("Device")) view.putDevice(device.metadata.name, device);
+  const usage = await fleet.bucketUsage();
+  view.buckets = usage.found;
+  const problems = [usage.problem, await readOverdueWork(view, fleet, listedAtMs)];
+  for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
+  for (const { metadata, status } of view.deployments.values()) {
+    if (status?.failed) problems.push(await readDeploymentTally(view, fleet, metadata.uid));
+  }
+  return { view, unchecked: [...new Set(problems)].filter((problem) => problem !== undefined) };
+}
+
+/** Compares the stored liveness with the heartbeats, and dates the edits of releases that no operator has handled. */
+export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
+  const { found, problem } = await fleet.heartbeatTimes([...view.devices.keys()]);
+  let oldest: { name: string; atMs: number } | undefined;
+  for (const [name, atMs] of found) {
+    if (view.devices.get(name)?.status?.liveness === "Online" && atMs < (oldest?.atMs ?? Infinity)) {
+      oldest = { name, atMs };
+    }
+  }
+  const overdue = oldest === undefined || overdueLiveness("Online", oldest.atMs, listedAtMs) === undefined
+    ? []
+    : [{ what: `device/${oldest.name} is silent but still marked Online`, sinceMs: oldest.atMs + STALE_AFTER_MS }];
+  for (const { metadata: { generation, name, uid }, status } of view.releases.values()) {
+    const observed = status?.observedGeneration ?? generation;
+    if (observed >= generation) continue;
+    for (const change of (await fleet.releaseChanges(name)).found) {
+      if (change.uid !== uid || change.generation <= observed) continue;
+      overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
+    }
+  }
+  view.overdue = overdue;
+  return problem;
+}
+
+export async function readRunTally(view: FleetView, fleet: FleetAccess, { metadata, status }: TaskRun): Problem {
+  const { found, plan, problem } = await fleet.task(metadata.uid);
+  if (plan === null) return problem;
+  const endMs = lateFromMs({ completedAt: status?.completedAt, expiresAt: plan.manifest.expiresAt });
+  const tally = new RunTally(plan, view.devices, endMs);
+  for (const [deviceId, { status }] of found) {
+    if (status.kind === "value") tally.report(deviceId, status.value, status.receivedAtMs);
+  }
+  view.runTallies.set(metadata.uid, tally);
+  return problem;
+}
+
+export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, deploymentId: string): Problem {
+  const { found, problem } = await fleet.deployments({ deploymentId });
+  const tally = new Tally();
+  for (const { desired, deviceId, status } of found) {
+    const entry = reportedValue(desired);
+    if (entry === undefined) continue;
+    const report = reportedValue(status);
+    const phase = deploymentTargetState(entry.generation, entry.generation, report ?? null);
+    const kind = phase === "ready" ? "succeeded" : phase === "failed" ? phase : undefined;
+    const atMs = status.kind === "value" ? status.receivedAtMs : 0;
+    tally.add(
+      deviceId,
+      view.devices.get(deviceId),
+      kind && { kind, atMs, reason: report?.reason, error: report?.error },
+    );
+  }
+  view.deploymentTallies.set(deploymentId, tally);
+  return problem;
+}

@@ -1,0 +1,142 @@
+/**
+ * The state of a fleet in one look: what needs a person, what is under way, and what comes next. It is plain data, which
+ * `fleetctl status -o json` prints as it is.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { Liveness } from "../../contracts/device_resource.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
+import { PACE_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
+import type { TaskRun } from "../../contracts/task_run.ts";
+import { releaseState } from "../kinds/agent_release.ts";
+import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
+import type { SiteCounts } from "./fleet_counts.ts";
+import { fleetFindings } from "./fleet_findings.ts";
+import type { FleetView } from "./fleet_view.ts";
+import { isStopped, rolloutFindings } from "./rollout_findings.ts";
+import { type CommonTrait, Tally } from "./tally.ts";
+import { taskFindings } from "./task_findings.ts";
+
+/** The progress of a release or a run. */
+export interface Activity {
+  /** As in a {@link Finding}. */
+  readonly subject: string;
+  readonly state: string;
+  readonly targets: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly startedAt: string;
+  readonly canariesDoneAt?: string | undefined;
+  readonly deadline?: string | undefined;
+  /** When it ends at its recent pace. Undefined if it is stopped, or too few devices have finished lately. */
+  readonly estimatedEnd: string | undefined;
+  readonly progress: readonly ProgressPoint[];
+  readonly reasons: readonly FailureReason[];
+  readonly commonTrait: CommonTrait | undefined;
+}
+
+export interface Upcoming {
+  readonly at: string;
+  readonly subject: string;
+  readonly event: "deadline" | "tick";
+}
+
+export interface StatusReport {
+  readonly at: string;
+  /** Urgent ones first. */
+  readonly findings: readonly Finding[];
+  readonly underWay: readonly Activity[];
+  /** Soonest first. */
+  readonly upcoming: readonly Upcoming[];
+  readonly devices: number;
+  readonly liveness: Readonly<Record<Liveness, number>>;
+  readonly sites: readonly SiteCounts[];
+}
+
+/** `nowMs` is the broker's time. */
+export function statusReport(view: FleetView, nowMs: number): StatusReport {
+  const findings = [fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
+  const releases = [...view.releases.values()].filter(({ metadata }) => {
+    const { pending, upgrading } = view.releaseCounts.countsOf(metadata.name);
+    return pending + upgrading > 0;
+  });
+  const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
+  const underWay = [
+    ...releases.map((release) => releaseActivity(view, release, nowMs)),
+    ...runs.map((run) => runActivity(view, run, nowMs)),
+  ].sort(bySubject);
+  const upcoming = [
+    ...underWay.map(({ deadline, subject }) => ({ at: deadline ?? "", subject, event: "deadline" as const })),
+    ...Array.from(
+      view.schedules,
+      ([name, { status }]) => ({ at: status?.nextTick ?? "", subject: `schedule/${name}`, event: "tick" as const }),
+    ),
+  ].filter(({ at }) => Date.parse(at) > nowMs);
+  const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
+  return {
+    at: new Date(nowMs).toISOString(),
+    findings: findings.sort((a, b) => rank(a) - rank(b) || bySubject(a, b)),
+    underWay,
+    upcoming: upcoming.sort((a, b) => Date.parse(a.at) - Date.parse(b.at) || bySubject(a, b)),
+    devices: view.counts.devices,
+    liveness: view.counts.byLiveness,
+    sites: view.counts.sites(),
+  };
+}
+
+function bySubject(a: { readonly subject: string }, b: { readonly subject: string }): number {
+  return a.subject < b.subject ? -1 : 1;
+}
+
+export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: number): Activity {
+  const { creationTimestamp, name } = release.metadata;
+  const { current, pending, targets, upgrading } = view.releaseCounts.countsOf(name);
+  const tally = view.releaseTally(name);
+  const { openedAt, rule, startedAt = creationTimestamp } = release.status?.rollout ?? {};
+  const canariesDoneAt = rule === "CanariesFirst" ? openedAt : undefined;
+  const state = releaseState(release);
+  const remaining = isStopped(release) || state === "Canaries"
+    ? 0
+    : upgrading + pending - view.counts.pendingSilentOf(name);
+  const counts = { targets, succeeded: current, failed: tally.outcomes.failed.size };
+  return {
+    subject: `release/${name}`,
+    state,
+    ...counts,
+    canariesDoneAt,
+    ...course(tally, startedAt, remaining, nowMs),
+  };
+}
+
+export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowMs: number): Activity {
+  const { failed = 0, phase = "Planning", startedAt = metadata.creationTimestamp, succeeded = 0, targets = 0 } =
+    status ?? {};
+  const tally = view.runTallies.get(metadata.uid);
+  // The pace of the canaries says nothing about the rest, which start together.
+  const remaining = status?.reason === "AllReleased" ? targets - succeeded - failed : 0;
+  return {
+    subject: `task/${metadata.name}`,
+    state: phase,
+    targets,
+    succeeded,
+    failed,
+    canariesDoneAt: instantOf(tally?.canariesDoneMs),
+    deadline: status?.expiresAt,
+    ...course(tally ?? new Tally(), startedAt, remaining, nowMs),
+  };
+}
+
+function course(tally: Tally, startedAt: string, remaining: number, nowMs: number) {
+  const { outcomes } = tally;
+  const fromMs = Math.max(Date.parse(startedAt), nowMs - PACE_WINDOW_MS);
+  const finished = outcomes.succeeded.countFrom(fromMs) + outcomes.failed.countFrom(fromMs);
+  const hasPace = remaining > 0 && finished >= URGENT_DEVICES_MIN;
+  return {
+    startedAt,
+    estimatedEnd: hasPace ? instantOf(nowMs + remaining * (nowMs - fromMs) / finished) : undefined,
+    progress: outcomes.progress(Date.parse(startedAt)),
+    reasons: outcomes.reasons(),
+    commonTrait: tally.commonTrait(),
+  };
+}

@@ -1,0 +1,159 @@
+/**
+ * Findings about releases and deployments.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import {
+  DEPLOYMENT_FAILING_AFTER_MS,
+  DEPLOYMENT_FAILING_PERCENT,
+  RELEASE_FAILING_PERCENT,
+  RELEASE_FAILING_WINDOW_MS,
+  RELEASE_STUCK_AFTER_MS,
+  URGENT_DEVICES_MIN,
+} from "../../contracts/limits.ts";
+import { counted, kebab } from "../display/format.ts";
+import { problemText, releaseState } from "../kinds/agent_release.ts";
+import { deploymentState } from "../kinds/fleet_deployment.ts";
+import { FAILING_STATES } from "../releases/release_counts.ts";
+import { conditionOf, failureLines, type Finding, instantOf } from "./finding.ts";
+import type { FleetView } from "./fleet_view.ts";
+
+export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
+  return [
+    ...view.releases.values().flatMap((
+      release,
+    ) => [...failures(release, view, nowMs), ...obstacles(release, view, nowMs)]),
+    ...view.deployments.values().flatMap((deployment) => deploymentFailures(deployment, view, nowMs)),
+  ];
+}
+
+/** Whether a release starts no more upgrades. */
+export function isStopped({ spec, status }: AgentRelease): boolean {
+  return spec.paused || status?.rollout?.hold !== undefined;
+}
+
+function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
+  const { metadata: { name }, spec, status } = release;
+  const subject = `release/${name}`;
+  const counts = view.releaseCounts.countsOf(name);
+  const tally = view.releaseTally(name);
+  const why = failureLines(tally, undefined);
+  const hold = status?.rollout?.hold;
+  if (hold !== undefined) {
+    // It has stopped by itself, which is why nobody needs to get up.
+    yield {
+      code: "ReleaseHeld",
+      urgent: false,
+      subject,
+      what: `Version ${spec.version} is held at ${counts.current} of ${counted(counts.targets, "device")}`,
+      why: [`${hold.reason}: ${hold.message}`, ...why],
+      since: conditionOf(release, "Held")?.lastTransitionTime,
+      next: `No more devices get it until the cause is gone, or someone runs 'fleetctl release proceed ${name}'`,
+      command: `fleetctl describe release ${name}`,
+    };
+    return;
+  }
+  const { failed, succeeded } = tally.outcomes;
+  // Quarantined devices have a finding of their own.
+  if (failed.size === counts.quarantined) return;
+  const fromMs = nowMs - RELEASE_FAILING_WINDOW_MS;
+  const recent = failed.countFrom(fromMs);
+  const toCome = spec.paused ? 0 : counts.pending;
+  const urgent = toCome > view.counts.pendingSilentOf(name) && recent >= URGENT_DEVICES_MIN &&
+    100 * recent > RELEASE_FAILING_PERCENT * (recent + succeeded.countFrom(fromMs));
+  const worst = [...FAILING_STATES].reduce((a, b) => counts[b] > counts[a] ? b : a);
+  const spreading = toCome === 0 ? "No more devices will start it" : `${counted(toCome, "more device")} will try it`;
+  yield {
+    code: "ReleaseFailing",
+    urgent,
+    subject,
+    what: `Version ${spec.version} went wrong on ${failed.size} of ${counted(counts.targets, "device")}: ${
+      problemText({ ...counts, ineligible: 0 })
+    }`,
+    why,
+    since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
+    next: `${spreading}; failed ones are not retried automatically`,
+    command: urgent ? `fleetctl release pause ${name}` : `fleetctl release devices ${name} --phase ${kebab(worst)}`,
+  };
+}
+
+/** What keeps a release from devices on which it has not failed. */
+function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
+  const { creationTimestamp, name } = release.metadata;
+  const common = { subject: `release/${name}`, urgent: false };
+  const { ineligible, pending } = view.releaseCounts.countsOf(name);
+  const state = releaseState(release);
+  const progressingSince = conditionOf(release, "Progressing")?.lastTransitionTime;
+  const conflict = conditionOf(release, "Conflict");
+  if (conflict?.status === "True") {
+    yield {
+      ...common,
+      code: "Conflict",
+      what: "It is tied with another release",
+      why: [conflict.message],
+      since: conflict.lastTransitionTime,
+      next: "Those devices get neither release until a priority or a selector changes",
+      command: "fleetctl get releases",
+    };
+  }
+  if (ineligible > 0) {
+    yield {
+      ...common,
+      code: "DevicesIneligible",
+      what: `${counted(ineligible, "device")} cannot install it`,
+      why: ["There is no matching artifact, or no updater that can fetch it"],
+      since: conditionOf(release, "Degraded")?.lastTransitionTime,
+      next: "They keep their agent, and upgrade by themselves once that is fixed",
+      command: `fleetctl release devices ${name} --phase ineligible`,
+    };
+  }
+  if (state === "Paused" && pending > 0) {
+    yield {
+      ...common,
+      code: "ReleasePaused",
+      what: `${counted(pending, "device")} waiting`,
+      why: ["The release is paused; its history says by whom"],
+      since: progressingSince,
+      next: `Nothing starts until someone runs 'fleetctl release resume ${name}'`,
+      command: `fleetctl release history ${name}`,
+    };
+  }
+  const online = pending - view.counts.pendingSilentOf(name);
+  if (state !== "Waiting" || online === 0) return;
+  const { failed, succeeded } = view.releaseTally(name).outcomes;
+  const sinceMs = Math.max(
+    Date.parse(progressingSince ?? creationTimestamp),
+    failed.lastMs ?? 0,
+    succeeded.lastMs ?? 0,
+  );
+  if (nowMs - sinceMs < RELEASE_STUCK_AFTER_MS) return;
+  yield {
+    ...common,
+    code: "ReleaseStuck",
+    what: `${counted(online, "online device")} waiting, and none upgrading`,
+    why: ["A device defers an upgrade while something blocks it, such as a full disk or a system upgrade"],
+    since: instantOf(sinceMs),
+    next: "Each starts by itself when that clears",
+    command: `fleetctl release devices ${name} --phase pending`,
+  };
+}
+
+function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
+  const { metadata: { creationTimestamp, name, uid }, status } = deployment;
+  if (status === undefined || deploymentState(deployment) !== "Degraded") return;
+  const { failed, lastError, targets } = status;
+  const since = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
+  yield {
+    code: "DeploymentFailing",
+    urgent: failed >= URGENT_DEVICES_MIN && 100 * failed > DEPLOYMENT_FAILING_PERCENT * targets &&
+      nowMs - Date.parse(since) >= DEPLOYMENT_FAILING_AFTER_MS,
+    subject: `deployment/${name}`,
+    what: `${failed} of ${counted(targets, "device")} cannot run it`,
+    why: failureLines(view.deploymentTallies.get(uid), lastError),
+    since,
+    next: "Containers that are already running stay up, and devices retry by themselves where that can help",
+    command: `fleetctl deployment devices ${name} --phase failed`,
+  };
+}

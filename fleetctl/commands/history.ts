@@ -1,0 +1,91 @@
+/**
+ * `fleetctl release history` and `fleetctl schedule history`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import type { History } from "../../fleet/fleet_access.ts";
+import { explainChanges } from "../../fleet/history/release_changes.ts";
+import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/history/sections.ts";
+import { tickOutcomes } from "../../fleet/history/ticks.ts";
+import { printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderDescription } from "../render/description.ts";
+import { renderTable } from "../render/table.ts";
+import { note } from "../render/terminal.ts";
+import { checkedName, outputOption, type OutputOptions } from "./arguments.ts";
+import { notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+type HistoryOptions = OutputOptions & { readonly name: string };
+
+const RELEASE_HELP = `
+Records are kept for a year, even if the release is deleted. The author of a change is
+FLEETCTL_AUTHOR, or else USER, in the environment of the fleetctl that made it.
+
+Examples:
+  fleetctl release history agent-1-5
+  fleetctl release history agent-1-5 -o json  include each spec and progress curve`;
+
+export function addReleaseHistory(release: Command, runner: CommandRunner): void {
+  release.command("history").description("show who changed a release, and how each rollout went")
+    .argument("<name>", "release name", (name) => checkedName(release, "AgentRelease", name))
+    .addOption(outputOption(["table", "json"]))
+    .addHelpText("after", RELEASE_HELP)
+    .action((name: string, options: OutputOptions) => runner.connected(releaseHistoryCommand, { ...options, name }));
+}
+
+export function addScheduleHistory(schedule: Command, runner: CommandRunner): void {
+  schedule.command("history").description("list the past year's ticks, and what became of each")
+    .argument("<name>", "schedule name", (name) => checkedName(schedule, "TaskSchedule", name))
+    .addOption(outputOption(["table", "json"]))
+    .addHelpText("after", "\nExamples:\n  fleetctl schedule history saturday")
+    .action((name: string, options: OutputOptions) => runner.connected(scheduleHistoryCommand, { ...options, name }));
+}
+
+async function releaseHistoryCommand(
+  { name, output }: HistoryOptions,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const [changes, rollouts] = await Promise.all([fleet.releaseChanges(name), fleet.rollouts(name)]);
+  const exitCode = await checkRecords("AgentRelease", name, [changes, rollouts], context);
+  if (exitCode !== EXIT.ok) return exitCode;
+  const data = { release: name, changes: explainChanges(changes.found), rollouts: rollouts.found };
+  const blocks = [changesSection(data.changes, fleet.nowMs()), rolloutsSection(data.rollouts, fleet.nowMs())];
+  if (output === "json") await terminal.out(printableJson(data));
+  else await terminal.out(renderDescription({ data, blocks, advice: [] }, terminal.paint).trimStart());
+  return EXIT.ok;
+}
+
+async function scheduleHistoryCommand({ name, output }: HistoryOptions, context: CommandContext): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const ticks = await fleet.ticks(name);
+  const exitCode = await checkRecords("TaskSchedule", name, [ticks], context);
+  if (exitCode !== EXIT.ok) return exitCode;
+  const items = tickOutcomes(ticks.found, (await fleet.taskHistory()).found);
+  if (output === "json") await terminal.out(printableJson({ schedule: name, items }));
+  else if (items.length > 0) await terminal.out(renderTable(TICK_COLUMNS, items, terminal));
+  return EXIT.ok;
+}
+
+/** Reports records that are unavailable, unreadable or missing. */
+async function checkRecords(
+  kind: ResourceKind,
+  name: string,
+  histories: readonly History<unknown>[],
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  for (const { problem, unreadable } of histories) {
+    for (const key of unreadable) await note(terminal, `warning: skipping unreadable record ${key}`);
+    if (problem === undefined) continue;
+    await note(terminal, problem);
+    return EXIT.error;
+  }
+  if (histories.some(({ found }) => found.length > 0)) return EXIT.ok;
+  if (await fleet.store.get(kind, name) === null) return await notFound(kind, name, context);
+  await note(terminal, `nothing has been recorded about ${name} in the past year`);
+  return EXIT.ok;
+}

@@ -1,0 +1,97 @@
+/**
+ * `fleetctl status`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { type Block, numberColumn, section, tableBlock } from "../../fleet/display/blocks.ts";
+import { age, counted, instantWithAge } from "../../fleet/display/format.ts";
+import type { Finding } from "../../fleet/status/finding.ts";
+import { readFleetView } from "../../fleet/status/read_view.ts";
+import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderDescription } from "../render/description.ts";
+import { note, type Paint, withProgress } from "../render/terminal.ts";
+import { outputOption, type OutputOptions } from "./arguments.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Exits with ${EXIT.urgent} if something needs you now, and with 0 if everything can wait.
+
+Examples:
+  fleetctl status
+  fleetctl status --quiet  for cron, which mails any output
+  fleetctl status -o json  also lists sites and progress curves`;
+
+interface StatusOptions extends OutputOptions {
+  readonly quiet?: boolean;
+}
+
+export function addStatus(root: Command, runner: CommandRunner): void {
+  root.command("status").description("show what needs you now, and what can wait")
+    .option("-q, --quiet", "print nothing unless something is urgent")
+    .addOption(outputOption(["table", "json"]))
+    .addHelpText("after", HELP)
+    .action((options: StatusOptions) => runner.connected(statusCommand, options));
+}
+
+async function statusCommand({ output, quiet }: StatusOptions, { fleet, terminal }: CommandContext): Promise<ExitCode> {
+  const read = () => readFleetView(fleet);
+  const { unchecked, view } = await (quiet ? read() : withProgress(terminal, "reading the fleet", read));
+  const report = statusReport(view, fleet.nowMs());
+  const urgent = report.findings.some((finding) => finding.urgent);
+  if (quiet && !urgent) return EXIT.ok;
+  for (const problem of unchecked) await note(terminal, `warning: the report may be incomplete: ${problem}`);
+  await terminal.out(
+    output === "json" ? printableJson({ urgent, ...report, unchecked }) : render(report, terminal.paint),
+  );
+  return urgent ? EXIT.urgent : EXIT.ok;
+}
+
+function render({ at, devices, findings, liveness, underWay, upcoming }: StatusReport, paint: Paint): string {
+  const nowMs = Date.parse(at);
+  const { now = [], later = [] } = Object.groupBy(findings, ({ urgent }) => urgent ? "now" : "later");
+  const headline = now.length === 0
+    ? paint("Nothing needs you now.", "good")
+    : paint(`${counted(now.length, "thing")} ${now.length === 1 ? "needs" : "need"} you now.`, "bad");
+  const waiting = later.length === 0 ? "" : ` ${counted(later.length, "thing")} can wait until morning.`;
+  const group = (title: string, listed: Finding[]) =>
+    listed.length === 0
+      ? ""
+      : `\n${paint(title, "strong")}\n${listed.map((one) => renderFinding(one, nowMs, paint)).join("\n")}`;
+  const fromNow = (time: string) => `in ${age(Date.parse(time) - nowMs)}`;
+  const blocks: Block[] = [
+    section(
+      "Under way",
+      tableBlock(underWay, [
+        { title: "NAME", cell: ({ subject }) => subject },
+        { title: "STATE", cell: ({ state }) => state },
+        { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
+        numberColumn("FAILED", ({ failed }) => failed, "bad"),
+        { title: "ENDS AT THIS PACE", cell: ({ estimatedEnd }) => estimatedEnd && fromNow(estimatedEnd) },
+      ]),
+    ),
+    section("Coming up", {
+      lines: upcoming.map(({ at, event, subject }) => `${at} (${fromNow(at)}) ${event} of ${subject}`),
+    }),
+  ];
+  return `${headline}${waiting} ${liveness.Online} of ${counted(devices, "device")} online.\n` +
+    group("Now:", now) + group("Can wait until morning:", later) +
+    renderDescription({ data: {}, blocks, advice: [] }, paint);
+}
+
+function renderFinding(
+  { code, command, next, since, subject, urgent, what, why }: Finding,
+  nowMs: number,
+  paint: Paint,
+): string {
+  const line = (label: string, text: string) => `    ${label.padEnd(7)}${printable(text)}\n`;
+  return [
+    `  ${paint(printable(subject), urgent ? "bad" : "busy")}: ${printable(what)} ${paint(`(${code})`, "faint")}\n`,
+    ...why.map((text, index) => line(index === 0 ? "Why:" : "", text)),
+    since === undefined ? "" : line("Since:", instantWithAge(since, nowMs)),
+    line("Next:", next),
+    line("Run:", command),
+  ].join("");
+}

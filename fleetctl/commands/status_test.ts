@@ -1,0 +1,47 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { FINDING_CODES } from "../../fleet/status/finding.ts";
+import { MemoryFleet, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
+import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { addDevices, addRun, silentFor, target } from "../../tests/fakes/troubled_fleet.ts";
+import { assertGolden } from "../../tests/golden/golden.ts";
+import { EXIT } from "../errors.ts";
+
+Deno.test("status explains a bad night, and exits with its own code", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.release("agent", {}, sampleReleaseStatus({ targets: 60, current: 45, rolledBack: 4 }));
+  await addDevices(fleet, "till", 45, target("UpToDate"));
+  await addDevices(fleet, "gate", 4, { ...target("RolledBack", 25), arch: "aarch64" });
+  await addDevices(fleet, "door", 11, { ...target("Pending"), arch: "aarch64" });
+  await addDevices(fleet, "crane", 6, silentFor(15), { site: "harbour" });
+  await addRun(fleet, "depot", ["succeeded", "succeeded", "failed", "upgrading"], 5);
+  const shown = await runLine(fleet, "status");
+  assertEquals([shown.code, shown.err], [EXIT.urgent, ""]);
+  await assertGolden("fleetctl/status.txt", shown.out);
+  assertEquals(await runLine(fleet, "status --quiet"), shown);
+  const { findings, sites, urgent } = JSON.parse((await runLine(fleet, "status -o json")).out);
+  assertEquals([urgent, sites], [true, [{ site: "harbour", devices: 6, silent: 6, failed: 0 }]]);
+  for (const { command } of findings) assertEquals((await parseLine(command.replace("fleetctl", ""))).kind, "run");
+});
+
+Deno.test("status exits with 0 for what can wait, and escapes what a device wrote", async () => {
+  const fleet = await MemoryFleet.open();
+  const counts = { targets: 1, failed: 1, ready: 0, pending: 0 };
+  await fleet.deployment("web", {}, { ...counts, lastError: "a: \u001b[2J\nNow:", observedGeneration: 1 });
+  const { code, out } = await runLine(fleet, "status");
+  assertEquals(code, EXIT.ok);
+  assertStringIncludes(out, "Nothing needs you now. 1 thing can wait until morning.");
+  assert(!out.includes("\u001b") && !out.includes("\nNow:"), out);
+  assertEquals(await runLine(fleet, "status -q"), { code: EXIT.ok, out: "", err: "" });
+});
+
+Deno.test("status says what it could not read", async () => {
+  const fleet = await MemoryFleet.open();
+  fleet.lose(BUCKETS.deviceHeartbeat);
+  assertStringIncludes((await runLine(fleet, "status")).err, "the report may be incomplete");
+});
+
+Deno.test("every finding is documented", async () => {
+  const page = await Deno.readTextFile(new URL("../../docs/fleetctl/status.md", import.meta.url));
+  for (const code of FINDING_CODES) assertStringIncludes(page, `\`${code}\``);
+});

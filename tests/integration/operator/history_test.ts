@@ -1,0 +1,107 @@
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
+import { documentBytes } from "../../../operator/runtime/documents.ts";
+import { MemoryFleet, sampleHeartbeat } from "../../fakes/memory_fleet.ts";
+import { runLine } from "../../fakes/memory_fleetctl.ts";
+import { ARTIFACT, digest } from "../../fakes/operator_samples.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
+import type { NatsServer } from "../../nats/nats_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { testOnNats } from "./nats_world.ts";
+import { TaskWorld } from "./task_world.ts";
+
+/** No device goes stale on a busy machine. */
+const PATIENT = { bounds: { heartbeatIntervalMs: 100, staleAfterMs: 600_000, lostAfterMs: 600_000 } };
+
+async function fleetctl({ url }: NatsServer, line: string) {
+  return await runLine(await MemoryFleet.open(), line, {
+    openFleet: (settings, onMalformed) => openFleet({ ...settings, servers: [url], timeoutMs: 30_000 }, onMalformed),
+    environment: (name) => name === "USER" ? "oncall" : undefined,
+  });
+}
+
+async function untilPrinted(server: NatsServer, line: string, pattern: RegExp): Promise<void> {
+  let out = "";
+  await waitUntil(line, async () => pattern.test(out = (await fleetctl(server, line)).out), 30_000).catch((cause) => {
+    throw new Error(`${line} does not print ${pattern}:\n${out}`, { cause });
+  });
+}
+
+testOnNats("a release's outcome survives its replacement, two operators and a restart", async (world, server) => {
+  const stops = [await world.operator(PATIENT), await world.operator(PATIENT)];
+  world.device("good");
+  world.device("bad", { outcome: ({ targetVersion }) => targetVersion === "1.1.0" ? "rolled-back" : "complete" });
+  for (const id of ["good", "bad"]) await world.groups(id, ["edge"]);
+  await world.release("first");
+  await world.untilRelease("first", { current: 1, rolledBack: 1 });
+  assertMatch((await fleetctl(server, "status")).out, /release\/first: .*\n.*SelfTestFailed on bad: 1.1.0 is bad/);
+  await fleetctl(server, "release pause first");
+
+  await world.release("second", { version: "1.2.0", priority: 1, artifacts: [{ ...ARTIFACT, sha256: digest("b") }] });
+  await world.untilRelease("second", { current: 2 });
+  await untilPrinted(
+    server,
+    "release history first",
+    /changed by oncall[^]*created by an unknown author[^]*\(Replaced\) +1\/2 +1 SelfTestFailed/,
+  );
+  await untilPrinted(server, "get releases", /first .* Replaced +1\/2 +0 +1 rolled-back/);
+  assertStringIncludes((await fleetctl(server, "describe release first")).out, "1 SelfTestFailed");
+  await untilPrinted(server, "release history second", /2\/2/);
+
+  for (const stop of stops) await stop();
+  await world.store.delete("AgentRelease", "second");
+  await world.release("third", { priority: 2 });
+  await world.operator(PATIENT);
+  await untilPrinted(server, "release history second", /\(Deleted\) +2\/2/);
+  // The device has upgraded since, but still knows why this binary failed.
+  await world.untilRelease("third", { failed: 1, lastError: "bad: 1.1.0 is bad" });
+  assertMatch((await fleetctl(server, "release devices third")).out, /bad .* Failed +SelfTestFailed .* 1.1.0 is bad/);
+  assertStringIncludes((await fleetctl(server, "describe device bad")).out, "earlier (SelfTestFailed, as first)");
+  const { changes, rollouts } = JSON.parse((await fleetctl(server, "release history first -o json")).out);
+  const { succeeded, failed } = rollouts[0].progress.at(-1);
+  assertEquals([changes.length, rollouts.length, succeeded, failed], [2, 1, 1, 1]);
+});
+
+testOnNats("a deleted schedule keeps its runs' reasons and curves, and its skips", async (world, server) => {
+  const tasks = new TaskWorld(world);
+  const gate = Promise.withResolvers<void>();
+  try {
+    await world.operator(PATIENT);
+    await tasks.devices(["good"], { gate: () => gate.promise });
+    await tasks.devices(["bad"], { outcome: () => "failed" });
+    const spec = { schedule: { daily: { at: "02:00" } }, template: runSpec(), suspend: true };
+    await world.store.create("TaskSchedule", { name: "nightly", labels: {}, spec });
+    for (const result of [/Started/, /Skipped \(RunActive\)/]) {
+      await waitUntil("a request", async () => {
+        const version = (await world.store.get("TaskSchedule", "nightly"))?.metadata.resourceVersion ?? "";
+        const request = { runRequestedAt: new Date().toISOString() };
+        return (await world.store.changeSpec("TaskSchedule", "nightly", request, version)).ok;
+      });
+      await untilPrinted(server, "schedule history nightly", result);
+    }
+    await world.store.delete("TaskSchedule", "nightly");
+    gate.resolve();
+    await untilPrinted(server, "schedule history nightly", /DevicesFailed +1\/2 +1 IndexRefreshFailed/);
+    const { items: [{ progress }] } = JSON.parse((await fleetctl(server, "task history -o json")).out);
+    assertEquals([progress.at(-1).succeeded, progress.at(-1).failed], [1, 1]);
+    assertStringIncludes((await fleetctl(server, "status")).out, "IndexRefreshFailed on bad: the mirror is away");
+  } finally {
+    gate.resolve();
+    await tasks.close();
+  }
+});
+
+testOnNats("expiring credentials are urgent until a heartbeat reports new ones", async (world, server) => {
+  await world.operator(PATIENT);
+  assert((await world.store.create("Device", { name: "a", labels: {}, spec: { groups: [] } })).ok);
+  for (const [days, code] of [[1, EXIT.urgent], [90, EXIT.ok]] as const) {
+    const credentialsExpireAt = new Date(Date.now() + days * 86_400_000).toISOString();
+    const beat = sampleHeartbeat("a", { vitals: { freeBytes: {}, credentialsExpireAt } });
+    await (await world.bus.bucket(BUCKETS.deviceHeartbeat)).put("a", documentBytes(beat));
+    await world.untilDevice("a", (status) => status.credentialsExpireAt === credentialsExpireAt);
+    const shown = await fleetctl(server, "status -o json");
+    assertEquals([shown.code, JSON.parse(shown.out).unchecked], [code, []]);
+  }
+});
