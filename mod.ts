@@ -78,6 +78,7 @@ export {
   uuid,
   version,
 } from "./contracts/formats.ts";
+export * from "./contracts/hold.ts";
 export * from "./contracts/limits.ts";
 export * from "./contracts/managed_paths.ts";
 export * from "./contracts/oci_artifact.ts";

@@ -154,6 +154,7 @@ export class Session {
       blocked: this.#blocked(),
       binarySha256: this.#binarySha256,
       updater: this.updater.summary,
+      hold: this.updater.hold,
     });
   }
 

@@ -29,6 +29,7 @@ import {
   uuid,
   version,
 } from "./formats.ts";
+import { deviceHold } from "./hold.ts";
 import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
 import { described } from "./schema.ts";
@@ -66,6 +67,8 @@ export const deviceInfo = object({
   workloads: optional(workloadSupport),
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   binarySha256: optional(sha256Hex),
+  /** The updater's hold, while it is in force. */
+  hold: optional(deviceHold),
   /** The agent's current startup step; `ready` after READY. */
   step: oneOf(READINESS_STEPS),
   /** What is blocking that step, if anything. */

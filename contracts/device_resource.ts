@@ -10,6 +10,7 @@ import { FAILURE_CLASSES } from "./errors.ts";
 import {
   architecture,
   detail,
+  deviceId,
   groups,
   instant,
   reason,
@@ -19,6 +20,7 @@ import {
   uuid,
   version,
 } from "./formats.ts";
+import { deviceHold, reasonText } from "./hold.ts";
 import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
@@ -39,6 +41,15 @@ export const deviceSpec = object({
   confirmedAt: described(
     "When 'fleetctl device confirm' declared that only one machine has this id.",
     optional(instant),
+  ),
+  hold: described("Stops new upgrades, tasks and container changes for a while.", optional(deviceHold)),
+  retired: described(
+    "Takes the device out of all its groups, whatever their source.",
+    optional(object({
+      at: described("When it was retired.", instant),
+      reason: described("Why it was retired.", optional(reasonText)),
+      replacedBy: described("The device that took over its groups and labels.", optional(deviceId)),
+    })),
   ),
 });
 /** The spec of a device. */
@@ -121,6 +132,7 @@ export const deviceStatus = object({
     "Binaries that failed before the latest attempt, newest last.",
     optional(list(earlierFailure, EARLIER_FAILURES_MAX)),
   ),
+  localHold: described("The hold that 'fleet-updater hold' set on the device, as last reported.", optional(deviceHold)),
   sharedIdSince: described(
     "When two machines were first seen using this id. Cleared when a person confirms one.",
     optional(instant),

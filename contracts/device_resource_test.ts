@@ -18,13 +18,16 @@ function pure(name: string, fn: () => void): void {
 
 pure("device spec and status: strict in every field", () => {
   const time = status.livenessSince;
-  assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time });
+  const hold = { reason: "audit", until: time };
+  const retired = { at: time, reason: "sold", replacedBy: "device-2" };
+  assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time, hold, retired });
   const binary = { targetVersion: "1.1.0", artifactSha256: "a".repeat(64), releaseName: "agent" };
   const earlierFailures = [{ ...binary, reason: "NeverReady", error: "no READY", updatedAt: time, blocking: true }];
   assertStrictDecoder(deviceStatus, {
     ...status,
     tiedReleases: ["a", "b"],
     sharedIdSince: time,
+    localHold: hold,
     credentialsExpireAt: time,
     earlierFailures,
   });

@@ -8,7 +8,9 @@ function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
 }
 
-pure("device info: strict in every field", () => assertStrictDecoder(deviceInfo, info));
+pure("device info: strict in every field", () => {
+  assertStrictDecoder(deviceInfo, { ...info, hold: { reason: "disk", until: info.updatedAt } });
+});
 
 pure(
   "heartbeat: strict in every field",

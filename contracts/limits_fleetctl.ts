@@ -39,3 +39,12 @@ export const INTENT_PENDING_WARNING_MS = 2 * MINUTE_MS;
 export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * MINUTE_MS;
 /** Largest value of `fleetctl --timeout`, in s: an hour. */
 export const COMMAND_TIMEOUT_MAX_S = 3_600;
+
+/** Length of a hold without `--until`, in ms: a day covers a site visit, and a forgotten hold costs little. */
+export const HOLD_DEFAULT_MS = 24 * 3_600_000;
+/** Longest hold that a command sets, in s: 90 days cover a seasonal freeze, and catch a mistyped year. */
+export const HOLD_MAX_S = 90 * 86_400;
+/** Longest wait between two checks of a hold, in ms: timers neither span months nor notice a stepped clock. */
+export const HOLD_LOOK_MS = 600_000;
+/** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
+export const HOLD_FILE_MAX_BYTES = 4_096;

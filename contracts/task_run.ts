@@ -197,6 +197,8 @@ export const LEFT_OUT_REASONS = [
   "NoDeviceInfo",
   /** Two machines use this device id, and both would act on the intent. */
   "SharedId",
+  /** A person has put it on hold. */
+  "OnHold",
 ] as const;
 /** One of {@link LEFT_OUT_REASONS}. */
 export type LeftOutReason = (typeof LEFT_OUT_REASONS)[number];

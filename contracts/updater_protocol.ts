@@ -21,6 +21,7 @@ import {
 } from "./codec.ts";
 import { FAILURE_CLASSES } from "./errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
+import { deviceHold } from "./hold.ts";
 import { CAPABILITIES_MAX } from "./limits.ts";
 import {
   SYSTEM_UPGRADE_SCHEMA,
@@ -57,6 +58,7 @@ export const UPDATER_ERROR_CODES = [
   "E_TOO_MANY_CLIENTS",
   "E_BUSY",
   "E_QUARANTINED",
+  "E_ON_HOLD",
   "E_NO_RESERVE",
   "E_UUID_REUSED",
   "E_WRONG_DEVICE",
@@ -175,6 +177,8 @@ export const updaterState = object({
   linkProblem: optional(detail),
   /** Why no attempt can begin until the journal can be written again, as on a disk that went read-only. */
   journalProblem: optional(detail),
+  /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
+  hold: optional(deviceHold),
 });
 /** The updater's state. */
 export type UpdaterState = Decoded<typeof updaterState>;

@@ -108,6 +108,7 @@ pure("response parts: strict in every field", () => {
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
     journalProblem: "the file system is read-only",
+    hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
     transaction: transaction && { ...transaction, status: { ...statusRolledBack, rejectedRevision: 1 } },
   };
   assertStrictDecoder(updaterState, everyMember, { nullable: ["transaction"] });

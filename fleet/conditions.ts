@@ -24,6 +24,7 @@ export const CONDITION_REASONS = {
   /** Has no reasons of the operator's: it repeats the one in the heartbeat, which a newer agent may have added. */
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
+  OnHold: ["InSpec", "OnDevice"],
 } as const;
 
 /** A key of {@link CONDITION_REASONS}. */

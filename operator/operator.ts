@@ -72,7 +72,10 @@ export class Operator {
     };
     // Their sources are first listed in this order.
     const releases = new Releases(context, (id) => this.#devices.enqueue(id), new ReleaseHistory(context));
-    const onPlacement = (id: string) => this.#deployments.enqueueDevice(id);
+    const onPlacement = (id: string) => {
+      this.#deployments.enqueueDevice(id);
+      this.#tasks.onDevice(id);
+    };
     this.#devices = new Devices({ ...context, bounds, releases, onPlacement });
     const deployments = new DeploymentCache(clock);
     this.#deployments = new Deployments(context, deployments);

@@ -6,6 +6,7 @@
 import { parseArgs } from "node:util";
 import { BUILD_VERSION } from "../contracts/build_info.ts";
 import type { FleetError } from "../contracts/errors.ts";
+import type { HoldOptions } from "../lib/hold_options.ts";
 import { usageError } from "../lib/program.ts";
 import type { OutputFormat } from "./commands/status.ts";
 
@@ -16,6 +17,8 @@ Usage:
   fleet-updater serve                     run the service (as its systemd unit does)
   fleet-updater status [--output json]    show the current or last agent upgrade and system upgrade
   fleet-updater idle                      check that no upgrade is in progress (used by install.sh)
+  fleet-updater hold --reason TEXT        start no upgrades for 24 hours, or as --until says
+  fleet-updater unhold                    end that hold early
   fleet-updater repair                    show what needs repair
   fleet-updater repair --select previous  select the previous binary, start it, lift the quarantine
   fleet-updater repair --select VERSION   the same with an installed version; also replaces a corrupt journal
@@ -26,6 +29,7 @@ Options:
   --root DIR       prefix of every managed path (default: none)
   --config FILE    configuration (default: ROOT/etc/harmony-fleet/updater.json)
   --output FORMAT  text or json (default: text)
+  --until WHEN     end of a hold: 4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at most 90 days
   --version        print the version and build type
   --help           print this text
 
@@ -34,7 +38,7 @@ Exit codes:
   1   refused or failed; the message says why and what to do
   3   the device refuses attempts until root repairs it (status, idle, repair), or a rollback is stuck and
       root may select another binary (idle, repair)
-  4   an agent upgrade or system upgrade is in progress (idle)
+  4   an agent upgrade or system upgrade is in progress (idle, hold); the hold is set all the same
   64  invalid command line
   70  internal error
   75  temporary failure: the updater is not running, or a disk or clock problem
@@ -43,16 +47,20 @@ Exit codes:
 Examples:
   sudo fleet-updater status
   sudo fleet-updater status --output json | jq .transaction.status.phase
+  sudo fleet-updater hold --reason "new disk" --until 2h
   sudo fleet-updater repair --select previous
 `;
 
+const COMMANDS = ["serve", "status", "idle", "hold", "unhold", "repair"] as const;
+
 export interface CommandLine {
-  readonly command: "serve" | "status" | "idle" | "repair" | "help" | "version";
+  readonly command: (typeof COMMANDS)[number] | "help" | "version";
   readonly root: string;
   readonly config: string | undefined;
   readonly output: OutputFormat;
   readonly select: string | undefined;
   readonly renewLedger: boolean;
+  readonly hold?: HoldOptions;
 }
 
 function usage(problem: unknown): FleetError {
@@ -71,6 +79,8 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
         config: { type: "string" },
         output: { type: "string" },
         select: { type: "string" },
+        reason: { type: "string" },
+        until: { type: "string" },
         "renew-ledger": { type: "boolean" },
         version: { type: "boolean" },
         help: { type: "boolean", short: "h" },
@@ -79,7 +89,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
   } catch (error) {
     throw usage(error);
   }
-  const { values, positionals: [command, ...rest] } = parsed;
+  const { values, positionals: [word, ...rest] } = parsed;
   const { root = "" } = values;
   // The link and the journal store absolute paths, so a relative root would leave them dangling.
   if (root !== "" && !root.startsWith("/")) throw usage(`--root is ${root}, must be an absolute path`);
@@ -93,12 +103,17 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
   if (values.help === true) return { ...common, command: "help" };
   if (values.version === true) return { ...common, command: "version" };
   if (rest.length > 0) throw usage(`unexpected argument: ${rest.join(" ")}`);
-  if (command !== "serve" && command !== "status" && command !== "idle" && command !== "repair") {
-    throw usage(command === undefined ? "missing command" : `unknown command: ${command}`);
-  }
+  const command = COMMANDS.find((known) => known === word);
+  if (command === undefined) throw usage(word === undefined ? "missing command" : `unknown command: ${word}`);
   if (values.select !== undefined && command !== "repair") throw usage("--select is only valid with repair");
   if (common.renewLedger && command !== "repair") throw usage("--renew-ledger is only valid with repair");
   if (common.renewLedger && values.select !== undefined) throw usage("--renew-ledger and --select cannot be combined");
+  const { reason, until } = values;
+  if (command === "hold") {
+    if (reason === undefined) throw usage("hold needs --reason TEXT");
+    return { ...common, command, hold: { reason, until } };
+  }
+  if ((reason ?? until) !== undefined) throw usage("--reason and --until are only valid with hold");
   return { ...common, command };
 }
 

@@ -13,6 +13,7 @@ import { createLogger } from "../lib/log.ts";
 import { printable } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { type CommandLine, HELP_TEXT, parseCommandLine } from "./command_line.ts";
+import { holdCommand, unholdCommand } from "./commands/hold.ts";
 import { idleCommand } from "./commands/idle.ts";
 import { repairCommand } from "./commands/repair.ts";
 import { serveCommand } from "./commands/serve.ts";
@@ -30,7 +31,7 @@ function progress(text: string): void {
 }
 
 async function run(
-  { command, root, config, output, select, renewLedger }: CommandLine,
+  { command, root, config, output, select, renewLedger, hold }: CommandLine,
   signal: AbortSignal,
 ): Promise<number> {
   const paths = managedPaths(root);
@@ -48,6 +49,11 @@ async function run(
       return await statusCommand(paths, output, print, signal);
     case "idle":
       return await idleCommand(paths, osFileSystem, print, signal);
+    case "hold":
+    case "unhold": {
+      const context = { paths, fs: osFileSystem, clock: systemClock, log, print, signal };
+      return await (hold === undefined ? unholdCommand(context) : holdCommand(hold, context));
+    }
     case "repair":
       if (renewLedger) return await renewLedgerCommand({ paths, fs: osFileSystem, clock: systemClock, progress });
       return await repairCommand({

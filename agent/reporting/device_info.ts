@@ -78,6 +78,7 @@ interface DeviceInfoState {
   readonly step: ReadinessStep;
   readonly blocked?: string | undefined;
   readonly updater?: DeviceInfo["updater"];
+  readonly hold?: DeviceInfo["hold"];
   readonly binarySha256?: string | undefined;
 }
 
@@ -120,12 +121,14 @@ export class DeviceInfoPublisher {
    */
   async publish(state: DeviceInfoState): Promise<void> {
     const present = await this.#document.read();
-    const info = this.#info(state, present?.updatedAt ?? "");
+    // An agent that has not heard from its updater must not end the hold that its predecessor reported.
+    const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
+    const info = this.#info({ ...state, hold }, present?.updatedAt ?? "");
     if (present !== null && canonicalJson(present) === canonicalJson(info)) return;
     await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
   }
 
-  #info({ step, binarySha256, blocked, updater }: DeviceInfoState, updatedAt: string): DeviceInfo {
+  #info({ step, binarySha256, blocked, hold, updater }: DeviceInfoState, updatedAt: string): DeviceInfo {
     const { deviceId, facts, runsContainers } = this.#options;
     return {
       schema: DEVICE_SCHEMA,
@@ -136,7 +139,7 @@ export class DeviceInfoPublisher {
       os: facts.os,
       workloads: { enabled: runsContainers, schema: DESIRED_ENTRY_SCHEMA_NEWEST },
       step,
-      ...defined({ updater, binarySha256, blocked }),
+      ...defined({ updater, binarySha256, blocked, hold }),
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

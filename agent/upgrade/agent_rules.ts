@@ -107,6 +107,7 @@ export function decideIntent(intent: AgentIntent, facts: IntentFacts): IntentDec
   if (updater === null) return DEFERRALS.unavailable;
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
+  if (updater.hold !== undefined) return DEFERRALS.onHold;
   if (updater.journalProblem !== undefined) return defer("UpdaterRefused", updater.journalProblem);
   if (intent.kind === "invalid") return { kind: "reject", rejection: policy(intent.reason, intent.error) };
   const rejection = mismatch(intent, facts) ?? lostTransaction(intent, facts);
@@ -189,6 +190,7 @@ export function judgeResponse(intent: ValidAgentIntent, response: UpdaterRespons
   }
   const { code, message, retryable } = response.error;
   if (!retryable) return { kind: "reject", rejection: rejectionOfRefusal(response.error) };
+  if (code === "E_ON_HOLD") return DEFERRALS.onHold;
   const reason = code === "E_BUSY" ? "UpdaterBusy" : code === "E_QUARANTINED" ? "UpdaterQuarantined" : "UpdaterRefused";
   return defer(reason, message);
 }

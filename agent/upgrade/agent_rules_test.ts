@@ -199,6 +199,8 @@ Deno.test("decideIntent() defers everything while the updater is down, busy or q
     assertEquals(brief(decide(document, { updater: updaterStateOf(null, { busy: true }) })), "defer UpdaterBusy");
     const updater = updaterStateOf(viewOf(OTHER, "rollback-failed"));
     assertEquals(brief(decide(document, { updater })), "defer UpdaterQuarantined");
+    const held = updaterStateOf(null, { hold: { reason: "disk", until: STARTED_AT } });
+    assertEquals(brief(decide(document, { updater: held })), "defer OnHold");
   }
 });
 
@@ -273,7 +275,9 @@ Deno.test("judgeResponse(): an answer for another attempt settles nothing", () =
 Deno.test("judgeResponse(): a refusal is final or not by what the updater says, whatever its code", () => {
   for (const code of UPDATER_ERROR_CODES) {
     assertEquals(refused(code, false), "reject");
-    const reason = { E_BUSY: "UpdaterBusy", E_QUARANTINED: "UpdaterQuarantined" }[code as string] ?? "UpdaterRefused";
+    const reason =
+      { E_BUSY: "UpdaterBusy", E_QUARANTINED: "UpdaterQuarantined", E_ON_HOLD: "OnHold" }[code as string] ??
+        "UpdaterRefused";
     assertEquals(refused(code, true), `deferred ${reason}`);
   }
 });

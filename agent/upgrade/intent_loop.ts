@@ -68,7 +68,7 @@ interface IntentLoopOptions {
   readonly updater: UpdaterMonitor;
   readonly bounds: AgentBounds;
   readonly clock: Clock;
-  /** Called when the deferred intent or the updater's summary has changed. */
+  /** Called when the deferred intent, or the updater's summary or hold, has changed. */
   readonly onChange: () => void;
   readonly onProgress: () => void;
 }
@@ -115,7 +115,7 @@ export class IntentLoop {
       if (busy && state?.busy === false) reconcilers.forEach((reconciler) => reconciler.onUpdaterIdle());
       busy = state?.busy ?? busy;
       await Promise.all(reconcilers.map((reconciler) => reconciler.reconcile(state, signal)));
-      const report = JSON.stringify([this.deferred, updater.summary]);
+      const report = JSON.stringify([this.deferred, updater.summary, updater.hold]);
       if (report !== reported) onChange();
       reported = report;
       const active = busy || reconcilers.some(({ isActive }) => isActive);

@@ -140,6 +140,7 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   }
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
+  if (updater.hold !== undefined) return DEFERRALS.onHold;
   const clock = clockDeferral(facts);
   if (clock !== undefined) return clock;
   const low = ([
@@ -169,6 +170,7 @@ const REJECTION_REASONS: Readonly<Partial<Record<UpdaterErrorCode, SystemUpgrade
 const DEFER_REASONS: Readonly<Partial<Record<UpdaterErrorCode, DeferReason>>> = {
   E_BUSY: "UpdaterBusy",
   E_QUARANTINED: "UpdaterQuarantined",
+  E_ON_HOLD: "OnHold",
   E_CLOCK_INSANE: "ClockInsane",
   E_EXPIRED: "ClockInsane",
   E_NO_RESERVE: "DiskLow",

@@ -5,6 +5,7 @@
  * @module
  */
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import type { DeviceHold } from "../../contracts/hold.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
@@ -77,6 +78,7 @@ type UpdaterSummary = { readonly version: string; readonly capabilities: string[
 export class UpdaterMonitor {
   readonly #options: UpdaterMonitorOptions;
   #summary: UpdaterSummary | undefined;
+  #hold: DeviceHold | undefined;
   #answeredMs: number;
 
   constructor(options: UpdaterMonitorOptions) {
@@ -89,12 +91,18 @@ export class UpdaterMonitor {
     return this.#summary;
   }
 
+  /** Kept while the updater is unreachable: whoever set the hold may have stopped it. */
+  get hold(): DeviceHold | undefined {
+    return this.#hold;
+  }
+
   /** @throws {FleetError} like {@link UpdaterClient.status} */
   async ask(signal: AbortSignal): Promise<UpdaterState> {
     const { blockers, client, clock, log } = this.#options;
     const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
     this.#answeredMs = clock.monotonicMs();
     this.#summary = { version: state.updaterVersion, capabilities: state.capabilities };
+    this.#hold = state.hold;
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);
     blockers.set("ledger", state.ledgerProblem ?? null);
     blockers.set("link", state.linkProblem ?? null);
@@ -130,6 +138,7 @@ export type DeferReason =
   | "UpdaterQuarantined"
   | "UpdaterBusy"
   | "UpdaterRefused"
+  | "OnHold"
   | "ClockInsane"
   | "DiskLow";
 
@@ -148,6 +157,7 @@ export const DEFERRALS = {
   unavailable: defer("UpdaterUnavailable", "the updater cannot be reached"),
   busy: defer("UpdaterBusy", "another attempt is in progress"),
   quarantined: defer("UpdaterQuarantined", "root must repair the device first"),
+  onHold: defer("OnHold", "root has put the device on hold"),
   wrongAnswer: defer("UpdaterRefused", "the updater answered for another attempt"),
 };
 

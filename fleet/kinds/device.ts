@@ -12,6 +12,7 @@ import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type Cell, type Column, type Field, type Tone, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../fleet_access.ts";
+import { activeHolds, holdText, whyLeftAlone } from "../holds.ts";
 import { overdueLiveness } from "../liveness.ts";
 import { failureOf } from "../releases/release_counts.ts";
 import { clockSkewText, deviceAdvice } from "./device_advice.ts";
@@ -36,7 +37,10 @@ export const DEVICE_KIND: KindDefinition<Device> = {
 
   example: `metadata: {name: device-1, labels: {site: lab}}
 spec: {groups: [production]}`,
-  commandFields: (stored) => defined({ confirmedAt: stored?.confirmedAt }),
+  commandFields: (stored) =>
+    defined({ confirmedAt: stored?.confirmedAt, hold: stored?.hold, retired: stored?.retired }),
+  applyWarnings: ({ retired }) =>
+    retired ? ["it is retired, so its groups have no effect; see 'fleetctl device reinstate'"] : [],
 
   singular: "device",
   plural: "devices",
@@ -50,8 +54,12 @@ spec: {groups: [production]}`,
     ...livenessColumns(nowMs, (device: ResourceRow<Device>) => device),
     { title: "AGENT", cell: ({ status }) => status?.agentVersion },
     { title: "RELEASE", cell: ({ status }) => status?.desiredRelease },
-    { title: "STATE", cell: deviceState },
-    { title: "REASON", cuttable: true, cell: deviceReason },
+    { title: "STATE", cell: (device) => leftAloneState(device, nowMs) ?? deviceState(device) },
+    {
+      title: "REASON",
+      cuttable: true,
+      cell: (device) => joined([deviceReason(device), leftAloneReason(device, nowMs)], "; "),
+    },
     { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
     ageColumn(nowMs),
   ],
@@ -64,6 +72,8 @@ const STATE_TONES: Readonly<Record<string, Tone>> = {
   UpToDate: "good",
   Pending: "busy",
   Upgrading: "busy",
+  OnHold: "busy",
+  Retired: "faint",
   Failed: "bad",
   RolledBack: "bad",
   Conflict: "bad",
@@ -87,6 +97,22 @@ export function deviceReason({ status }: Device): string | undefined {
   const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
   if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return upgrade.reason;
   return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;
+}
+
+/** Does not wait for the operator. A hold gives way to a failure or a running upgrade, and then shows as the reason. */
+function leftAloneState(device: Device, nowMs: number): Cell | undefined {
+  const why = whyLeftAlone(device, nowMs);
+  const isUrgent = deviceState(device)?.tone === "bad" || !isTerminalPhase(device.status?.upgrade?.phase ?? "complete");
+  return why === "OnHold" && isUrgent ? undefined : toned(why, STATE_TONES[why ?? ""]);
+}
+
+function leftAloneReason(device: Device, nowMs: number): string | undefined {
+  const { reason, replacedBy } = device.spec.retired ?? {};
+  const holds = activeHolds(device, nowMs)
+    .map((hold) =>
+      `${hold.isLocal ? "local hold" : "hold"}, ${age(Date.parse(hold.until) - nowMs)} left: ${hold.reason}`
+    );
+  return joined([...holds, reason, replacedBy && `replaced by ${replacedBy}`], "; ");
 }
 
 const LIVENESS_TONES = { Online: "good", Stale: "busy", Lost: "bad", Unknown: "faint" } as const;
@@ -172,6 +198,8 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
   return [
     ...metadataFields(metadata, nowMs),
     ["Groups", joined(spec.groups) ?? toned("none", "busy")],
+    ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
+    ["Retired", spec.retired && joined([instantWithAge(spec.retired.at, nowMs), leftAloneReason(device, nowMs)])],
     ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],
     ["Updater", status && (updater ?? toned("unreachable", "bad"))],
     ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],

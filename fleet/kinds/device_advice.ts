@@ -18,6 +18,7 @@ import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
+import { activeHolds, holdText } from "../holds.ts";
 import type { DeviceDetails } from "./device_sections.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE } from "./kind.ts";
 
@@ -32,7 +33,12 @@ const CHECK_UPDATER = [
 
 /** Problems that need a site visit come first. Empty for a healthy device. */
 export function deviceAdvice(details: DeviceDetails): Advice[] {
-  const { status } = details.device;
+  const { metadata: { name }, spec, status } = details.device;
+  if (spec.retired !== undefined) {
+    return [
+      advise("Retired", "The device is retired, so nothing targets it", [`to undo: fleetctl device reinstate ${name}`]),
+    ];
+  }
   if (status === undefined) {
     const problem = "The operator has not processed this device yet, or no agent has ever reported under this name";
     return [advise("NoStatus", problem, [...NO_STATUS_ADVICE.steps, CHECK_NAME])];
@@ -40,6 +46,13 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
   return [
     quarantine(status),
     sharedId(status, details),
+    ...activeHolds(details.device, details.nowMs).map((hold) =>
+      advise("OnHold", `The device is on hold ${holdText(hold)}`, [
+        `to end it early: ${
+          hold.isLocal ? "fleet-updater unhold, as root on the device" : `fleetctl device unhold ${name}`
+        }`,
+      ])
+    ),
     silence(status, details),
     startup(status),
     failedUpgrade(status),

@@ -145,7 +145,7 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
       ]);
     case "CanaryIncapable":
       return advise("A device labeled canary=true was unable to run a system upgrade, so no device was upgraded", [
-        `see whether its updater is too old or unreachable: ${list("left-out")} -l canary=true`,
+        `see whether it is on hold, or its updater too old or unreachable: ${list("left-out")} -l canary=true`,
         "fix it or move the label to another device, then start a new task",
       ]);
     case "TooManyTargets":

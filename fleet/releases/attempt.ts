@@ -130,6 +130,10 @@ export const DESIRED_REASONS = [
   "ReleaseHeld",
   /** The device waits for one of the release's `maxInFlight` slots. */
   "Queued",
+  /** The device would upgrade, but a person has put it on hold. */
+  "OnHold",
+  /** A person has taken the device out of the fleet. */
+  "Retired",
 ] as const;
 /** One of {@link DESIRED_REASONS}. */
 export type DesiredReason = (typeof DESIRED_REASONS)[number];
@@ -165,6 +169,7 @@ export interface UpgradeFacts {
   readonly artifactSha256?: string;
   readonly releaseIdentity?: string;
   readonly phase: UpgradePhase;
+  readonly reason?: string;
   readonly rolledBack: boolean;
   readonly receivedAtMs: number;
 }
@@ -180,6 +185,9 @@ export interface AttemptFacts {
   readonly notRetried: readonly string[];
   readonly quarantined: boolean;
   readonly hasSharedId: boolean;
+  readonly leftAlone?: "OnHold" | "Retired" | undefined;
+  /** The attempt that the agent is putting off, although it may have announced it. */
+  readonly deferredId?: string | undefined;
   readonly desired: DesiredRelease;
 }
 
@@ -206,6 +214,18 @@ export interface AttemptDecision {
 
 /** Decides for one device. */
 export function decideAttempt(facts: AttemptFacts): AttemptDecision {
+  const decision = decideByRelease(facts);
+  const { deferredId, intent, leftAlone, upgrade } = facts;
+  if (leftAlone === undefined) return decision;
+  const isStalled = upgrade?.phase === "preparing" && intent?.attempt?.releaseIdentity !== undefined &&
+    intent.attempt.attemptId === deferredId;
+  // A hold hides no result. But whoever works on the device may stop its updater, which says nothing about the release.
+  const isWaiting = isStalled || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
+  const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
+  return { ...decision, reason, write: null, withdraw: isStalled || isUntaken(facts) };
+}
+
+function decideByRelease(facts: AttemptFacts): AttemptDecision {
   const { desired, info } = facts;
   if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isUntaken(facts) };
   // A person must resolve these two; until then nothing changes.
@@ -306,7 +326,8 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   const carried = intent !== null && answers(upgrade, intent) && isCarried(facts, target);
   const isKnown = facts.notRetried.includes(identity) || facts.notRetried.includes(candidate);
   const isLatest = carried || upgrade?.releaseIdentity === identity;
-  if (upgrade?.phase === "failed" && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
+  const hasFailed = upgrade?.phase === "failed" && upgrade.reason !== "Withdrawn";
+  if (hasFailed && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
     return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
   }
   if (isKnown) return noWrite("Failed");

@@ -40,6 +40,8 @@ const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
   UpdaterUnavailable: "ineligible",
   UpdaterTooOld: "ineligible",
   Paused: "pending",
+  OnHold: "pending",
+  Retired: "pending",
   WaitingForCanaries: "pending",
   ReleaseHeld: "pending",
   Queued: "pending",

@@ -98,7 +98,8 @@ export class FleetCounts {
     return this.#silences.largestBurst(FLEET_SILENT_WINDOW_MS, fromMs, toMs);
   }
 
-  #count({ metadata, status }: Device, by: 1 | -1): void {
+  #count({ metadata, spec, status }: Device, by: 1 | -1): void {
+    if (spec.retired !== undefined) return;
     const liveness = status?.liveness ?? "Unknown";
     const state = status && targetState(status);
     const silentSinceMs = status !== undefined && isSilent(status) ? Date.parse(status.livenessSince) : undefined;

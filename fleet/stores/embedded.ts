@@ -16,6 +16,7 @@ import type {
   ResourceInput,
   ResourceOf,
   ResourceStore,
+  SpecMembers,
   StoreChange,
   StoreDelete,
   StoreEvent,
@@ -120,7 +121,7 @@ export class EmbeddedStore implements ResourceStore {
   async changeSpec<K extends ResourceKind>(
     kind: K,
     name: string,
-    members: Partial<ResourceOf[K]["spec"]>,
+    members: SpecMembers<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
     return await this.#rewrite(kind, name, resourceVersion, ({ parts: { metadata, spec } }) => {

@@ -29,6 +29,11 @@ export interface ResourceInput<K extends ResourceKind> {
   readonly spec: ResourceOf[K]["spec"];
 }
 
+/** Members of a spec to set. An optional one is removed by giving `undefined`. */
+export type SpecMembers<K extends ResourceKind> = {
+  readonly [M in keyof ResourceOf[K]["spec"]]?: ResourceOf[K]["spec"][M] | undefined;
+};
+
 /** The outcome of a compare-and-set write. */
 export type StoreWrite<K extends ResourceKind> =
   | { readonly ok: true; readonly resource: ResourceOf[K] }
@@ -95,7 +100,7 @@ export interface ResourceStore {
   changeSpec<K extends ResourceKind>(
     kind: K,
     name: string,
-    members: Partial<ResourceOf[K]["spec"]>,
+    members: SpecMembers<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
   /** Replaces the status only, if `resourceVersion` is the newest. */

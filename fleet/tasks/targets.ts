@@ -9,7 +9,7 @@ import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
 /** Why an updater's capabilities are unknown, which is not the same as lacking one. */
-type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId">;
+type UnknownUpdater = Exclude<LeftOutReason, "UpdaterTooOld" | "SharedId" | "OnHold">;
 
 export interface TargetCandidate {
   readonly id: string;
@@ -19,6 +19,7 @@ export interface TargetCandidate {
   readonly capabilities: readonly string[] | UnknownUpdater;
   /** Two machines use this device id, and both would act on the intent. */
   readonly hasSharedId?: boolean;
+  readonly isOnHold?: boolean;
 }
 
 type TargetRole =
@@ -65,6 +66,7 @@ export function isCapable(workload: TaskWorkload, capabilities: TargetCandidate[
 export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRole {
   const { capabilities } = device;
   if (!place(spec, device).placed) return "unplaced";
+  if (device.isOnHold === true) return "OnHold";
   if (device.hasSharedId === true) return "SharedId";
   if (typeof capabilities === "string") return capabilities;
   if (!isCapable(workloadOf(spec), capabilities)) return "UpdaterTooOld";
@@ -73,6 +75,11 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
 
 function isCanary({ labels }: TargetCandidate): boolean {
   return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
+}
+
+/** The canaries without which a run must not start. One on hold is excused, as long as another goes first. */
+export function missingCanaries({ canaries, leftOut }: RunTargets): LeftOutDevice[] {
+  return leftOut.filter(({ isCanary, reason }) => isCanary && (reason !== "OnHold" || canaries.length === 0));
 }
 
 /** Collects targets one device at a time, to avoid a second copy of the fleet. */

@@ -115,7 +115,7 @@ async function confirmNewTasks(request: ApplyRequest, context: CommandContext): 
   if (!request.inputs.some(({ kind }) => kind === "TaskRun")) return;
   // Devices in the same manifests count with their new groups and labels.
   const inputs = request.inputs.filter(({ kind }) => kind === "Device" || kind === "TaskRun");
-  const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context));
+  const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context), context.fleet.nowMs());
   await confirmTasks(tasks, request, context.terminal);
 }
 

@@ -9,6 +9,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { retryOnConflict, writeOnce } from "./changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { type Target, targetOf } from "./arguments.ts";
+import { addDeviceHolds } from "./device_hold.ts";
 import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 
@@ -20,8 +21,12 @@ When two machines report under one id, for example after an SD card was cloned, 
 SharedId and gets no upgrades. Switch off the duplicate or give it a new id, then run this command.`;
 
 export function addDevice(root: Command, runner: CommandRunner): void {
-  root.command("device").description("resolve a duplicate device id").addHelpText("after", HELP)
-    .command("confirm").description("confirm that only one machine uses a device id now")
+  const device = root.command("device").description("hold, retire, replace or confirm devices").addHelpText(
+    "after",
+    HELP,
+  );
+  addDeviceHolds(device, runner);
+  device.command("confirm").description("confirm that only one machine uses a device id now")
     .argument("<names...>", "device names")
     .addHelpText("after", HELP)
     .action((names: string[]) => runner.connected(confirmDeviceCommand, targetOf(root, "device", names)));

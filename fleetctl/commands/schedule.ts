@@ -100,7 +100,7 @@ async function runNowCommand(
   const obstacle = await whyNotNow(schedule, fleet);
   if (obstacle !== undefined) throw conflictError("run", KIND, name, obstacle);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
-  const preview = previewRun(schedule.spec.template, devices);
+  const preview = previewRun(schedule.spec.template, devices, fleet.nowMs());
   if (!dryRun) await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, fleet);
   const resource = qualifiedName(KIND, name);

@@ -122,12 +122,12 @@ function parseDeadline(value: string): number {
 /** @throws {FleetError} `E_CONFLICT` if the name is taken, and the errors of {@link confirmTasks} */
 export async function taskRunCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string; readonly spec: TaskRunSpec },
-  { fleet: { store }, terminal }: CommandContext,
+  { fleet, fleet: { store }, terminal }: CommandContext,
 ): Promise<ExitCode> {
   const { dryRun = false, name, output, spec } = options;
   if (await store.get("TaskRun", name) !== null) throw nameTaken(name);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
-  const preview = { task: name, ...previewRun(spec, devices) };
+  const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   if (!dryRun) {
     await confirmTasks([preview], options, terminal);
     await create(store, name, spec);

@@ -19,6 +19,7 @@ import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_d
 import { DESIRED_ENTRIES_MAX, LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { DEPLOYMENT_REREAD_MS } from "../../contracts/limits_deployments.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
+import { activeHolds, holdWaitMs } from "../../fleet/holds.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../devices/fleet_cache.ts";
 import { deviceMatchesStore } from "../devices/group_source.ts";
@@ -58,6 +59,10 @@ export class DesiredStateReconciler {
   async reconcile(id: string): Promise<number | null> {
     const subject = await this.#subject(id);
     if (subject === undefined) return null;
+    const { fleet, time } = this.#context;
+    const device = fleet.device(id)?.device;
+    const [hold] = device ? activeHolds(device, time.nowMs()) : [];
+    if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
     const plan = planEntries(subject, this.#cache, this.#cache.held(id));
     this.#warn(id, plan);
     const hasChanged = plan.puts.length + plan.deletes.length > 0;

@@ -9,6 +9,7 @@ import { defined } from "../../contracts/defined.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
 import { type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
+import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "../../fleet/holds.ts";
 import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../../fleet/liveness.ts";
 import {
   type AttemptContent,
@@ -89,6 +90,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const desired = desiredRelease(facts, releases);
   const failures = nextFailures(previous, upgrade, attemptedRevision(facts, desired), releases.releases);
   const sharedIdSince = nextSharedIdSince(previous?.sharedIdSince, device.spec.confirmedAt, facts.idIsShared, nowMs);
+  const holdable = { spec: device.spec, status: { localHold: localHoldOf(facts.info, previous) } };
+  const [hold] = activeHolds(holdable, nowMs);
   const decision = desired === null ? null : decideAttempt({
     deviceId: device.metadata.name,
     nowMs,
@@ -98,6 +101,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     notRetried: failures.notRetried,
     quarantined,
     hasSharedId: sharedIdSince !== undefined,
+    leftAlone: whyLeftAlone(holdable, nowMs),
+    deferredId: facts.heartbeat?.deferred?.attemptId,
     desired,
   });
   const liveness = judgeLiveness({
@@ -121,7 +126,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     desired: desired === null || decision === null ? null : desiredReport(facts, desired, decision),
     failures,
     sharedIdSince,
-    conditions: deviceConditions(facts, desired, sharedIdSince),
+    conditions: deviceConditions(facts, desired, sharedIdSince, hold),
   });
   const status = withEarlierFailures(reported, previous, desired?.kind === "release" ? desired.release : undefined);
   return {
@@ -132,7 +137,10 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     attempt: decision?.write ?? null,
     withdraw: decision?.withdraw ?? false,
     releaseName: desired?.kind === "release" ? desired.release.metadata.name : undefined,
-    recheckAtMs: earlier(liveness.recheckAtMs, decision?.recheckAtMs ?? null),
+    recheckAtMs: earlier(
+      liveness.recheckAtMs,
+      earlier(decision?.recheckAtMs ?? null, hold ? nowMs + holdWaitMs(hold, nowMs) : null),
+    ),
   };
 }
 
@@ -191,6 +199,7 @@ function deviceConditions(
   facts: DeviceFacts,
   desired: DesiredRelease | null,
   sharedIdSince: string | undefined,
+  hold: ActiveHold | undefined,
 ): ConditionInput[] {
   const { heartbeat, malformed } = facts;
   const conditions: ConditionInput[] = [];
@@ -218,6 +227,14 @@ function deviceConditions(
     const message = `the device's ${CLEAR_LOGIN}`;
     conditions.push({ type: "LoginInClear", status: "True", reason: "NoTls", message });
   }
+  if (hold !== undefined) {
+    conditions.push({
+      type: "OnHold",
+      status: "True",
+      reason: hold.isLocal ? "OnDevice" : "InSpec",
+      message: holdText(hold),
+    });
+  }
   return conditions;
 }
 
@@ -241,7 +258,7 @@ export interface DesiredReport {
 /** The cached members of a device info. */
 export type InfoMembers = Pick<
   DeviceInfo,
-  "agentVersion" | "form" | "arch" | "os" | "updater" | "workloads" | "step" | "binarySha256" | "blocked"
+  "agentVersion" | "form" | "arch" | "os" | "updater" | "workloads" | "step" | "binarySha256" | "blocked" | "hold"
 >;
 
 /** The inputs of a device's status. Where one is null, the previous status keeps its value. */
@@ -288,10 +305,15 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     tiedReleases: tiedReleases && [...tiedReleases],
     failedIdentities: failures.failedIdentities.slice(),
     notRetried: failures.notRetried.length === 0 ? undefined : failures.notRetried.slice(),
+    localHold: localHoldOf(info, previous),
     sharedIdSince: facts.sharedIdSince,
     conditions: conditions.length === 0 ? undefined : conditions,
     observedGeneration: facts.generation,
   });
+}
+
+function localHoldOf(info: InfoMembers | null, previous: DeviceStatus | undefined): DeviceStatus["localHold"] {
+  return info === null ? previous?.localHold : info.hold;
 }
 
 function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {

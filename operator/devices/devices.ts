@@ -42,7 +42,7 @@ import { isShared } from "./shared_id.ts";
 export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
   readonly releases: Pick<Releases, "enqueue" | "matchesStore">;
-  /** A device appeared, disappeared, or changed its spec or labels. */
+  /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
 }
 
@@ -280,9 +280,10 @@ export class Devices {
 
   #cache(device: Device): ResourceChange {
     const { fleet, onPlacement, releases } = this.#context;
+    const holdBefore = fleet.device(device.metadata.name)?.device?.status?.localHold;
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
-    if (change === "spec") onPlacement(device.metadata.name);
+    if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     return change;
   }
 

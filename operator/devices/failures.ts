@@ -56,6 +56,8 @@ export function nextFailures(
     };
   }
   if (upgrade.phase !== "failed" && upgrade.phase !== "rollback-failed") return { failedIdentities, notRetried };
+  // The updater never saw the attempt, as when a hold overtakes it.
+  if (upgrade.reason === "Withdrawn") return { failedIdentities, notRetried };
   const failed = candidate === undefined || isFetchFailure(upgrade.reason) ? identity : candidate;
   return {
     failedIdentities: failedIdentities.includes(identity)

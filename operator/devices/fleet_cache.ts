@@ -304,6 +304,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       step: info.step,
       binarySha256: info.binarySha256 && interner.text(info.binarySha256),
       blocked: info.blocked,
+      hold: info.hold,
       receivedAtMs: entry.receivedAtMs,
     });
     return { value };

@@ -10,6 +10,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { GROUPS_CATCH_UP_MS } from "../../contracts/limits.ts";
+import { grantedGroups } from "../../fleet/holds.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { onAbort, pause } from "../../lib/async.ts";
@@ -50,7 +51,7 @@ export interface GroupSource extends GroupAnswers {
 
 /** The default source: `Device.spec.groups`. */
 export const deviceSpecGroups: GroupSource = {
-  groupsOf: (device) => Promise.resolve(device.spec.groups),
+  groupsOf: (device) => Promise.resolve(grantedGroups(device)),
   // The caller has just read the resource.
   read() {
     return Promise.resolve(this);
@@ -141,7 +142,7 @@ export class BucketGroupSource implements GroupSource {
       this.#due.add(id);
       throw notRead(`Cannot determine the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not synced`);
     }
-    return groupsIn(this.#held, id);
+    return groupsIn(this.#held, device);
   }
 
   async read(deviceIds?: readonly string[]): Promise<GroupAnswers> {
@@ -160,7 +161,7 @@ export class BucketGroupSource implements GroupSource {
       const entries = await Promise.all(deviceIds.map((id) => bucket.get(deviceKey(id))));
       for (const entry of entries) if (entry !== null) held.set(entry.key, this.#read(entry));
     }
-    return { groupsOf: ({ metadata: { name } }) => Promise.resolve().then(() => groupsIn(held, name)) };
+    return { groupsOf: (device) => Promise.resolve().then(() => groupsIn(held, device)) };
   }
 
   onChange(listener: (deviceId: string) => void): () => void {
@@ -222,8 +223,9 @@ export class BucketGroupSource implements GroupSource {
   }
 }
 
-/** A device without a document has no groups. */
-function groupsIn(held: ReadonlyMap<string, Held>, deviceId: string): readonly string[] {
+/** A retired device, or one without a document, has no groups. */
+function groupsIn(held: ReadonlyMap<string, Held>, { metadata: { name: deviceId }, spec }: Device): readonly string[] {
+  if (spec.retired !== undefined) return [];
   const groups = held.get(deviceKey(deviceId)) ?? [];
   if (!("problem" in groups)) return groups;
   throw new FleetError(`Cannot read ${BUCKETS.deviceGroups}/${deviceId}: ${groups.problem}`, {

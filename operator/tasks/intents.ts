@@ -6,6 +6,7 @@
  */
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/holds.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import type { Wave } from "../../fleet/tasks/run_state.ts";
@@ -29,6 +30,8 @@ type Released =
   /** Intents were written; more may remain. */
   | { readonly kind: "released" }
   | { readonly kind: "revoked"; readonly deviceId: string }
+  /** Only devices on hold remain. */
+  | { readonly kind: "held"; readonly waitMs: number; readonly why: string }
   /** The run has ended, is gone or has reached its deadline. */
   | { readonly kind: "over" }
   | { readonly kind: "observed" };
@@ -59,7 +62,19 @@ export async function releaseWave(
   if (runs.isDeleted(run.metadata.uid)) return { kind: "over" };
   const phase = newest?.metadata.uid === run.metadata.uid ? newest.status?.phase : undefined;
   if (phase === undefined || isTerminalRun(phase)) return { kind: "over" };
-  const batch = released.progress.unreleased(wave).take(RELEASE_BATCH).toArray();
+  const nowMs = context.time.nowMs();
+  const batch: string[] = [];
+  let held: Extract<Released, { kind: "held" }> | undefined;
+  for (const id of released.progress.unreleased(wave)) {
+    const device = context.fleet.device(id)?.device;
+    const [hold] = device ? activeHolds(device, nowMs) : [];
+    if (hold === undefined) batch.push(id);
+    else if (holdWaitMs(hold, nowMs) < (held?.waitMs ?? Infinity)) {
+      held = { kind: "held", waitMs: holdWaitMs(hold, nowMs), why: `${id}: on hold ${holdText(hold)}` };
+    }
+    if (batch.length === RELEASE_BATCH) break;
+  }
+  if (batch.length === 0 && held !== undefined) return held;
   const results = await Promise.all(batch.map((id) => releaseOne(context, run, released, id)));
   return results.find(({ kind }) => kind === "revoked") ?? results.find(({ kind }) => kind !== "released") ??
     { kind: "released" };
@@ -85,6 +100,8 @@ async function releaseOne(
   const { expiresAt, runId } = manifest;
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
+  // The hold is newer than the batch; the next one passes the device over.
+  if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const workload = workloadOf(run.spec);
   const attempt = documentBytes(workload.attempt(manifest, deviceId));
   // Revision 0 conflicts with any earlier intent, even a removed one. Either way the device has been released.

@@ -12,6 +12,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { labelsMatch, place } from "../../contracts/placement.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { isOnHold } from "../../fleet/holds.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { isAuthorized } from "../../fleet/tasks/run_state.ts";
 import {
@@ -30,7 +31,7 @@ import type { TaskContext } from "./context.ts";
 /** The error code for "authorization cannot be determined". Planning and release are retried. */
 export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 
-type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket">;
+type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time">;
 
 /**
  * Gathers a run's targets as of a revision no older than the run.
@@ -62,7 +63,14 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     let found: TargetCandidate;
     try {
       const hasSharedId = status?.sharedIdSince !== undefined;
-      found = { id, labels, capabilities, hasSharedId, groups: await answers.groupsOf(device) };
+      found = {
+        id,
+        labels,
+        capabilities,
+        hasSharedId,
+        isOnHold: isOnHold(device, context.time.nowMs()),
+        groups: await answers.groupsOf(device),
+      };
     } catch (error) {
       throw groupsUnknown(id, error);
     }
@@ -145,7 +153,7 @@ export async function seemsAuthorized(
 /**
  * Checks authorization against the store and the group source, as required before writing an intent or ending a run.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN}, also while cache and store disagree, since either may be stale
+ * @throws {FleetError} {@link GROUPS_UNKNOWN}, also while cache and store disagree on groups or hold
  */
 export async function isAuthorizedNow(
   context: PlacementContext,
@@ -160,7 +168,9 @@ export async function isAuthorizedNow(
   } catch (error) {
     throw groupsUnknown(deviceId, error);
   }
-  if (isAuthorized(run.spec.allowedGroups, await groupsOf(answers, device, deviceId)) === seems) return seems;
+  const isGranted = isAuthorized(run.spec.allowedGroups, await groupsOf(answers, device, deviceId));
+  const knowsHold = device?.spec.hold?.until === context.fleet.device(deviceId)?.device?.spec.hold?.until;
+  if (isGranted === seems && knowsHold) return seems;
   throw groupsUnknown(deviceId, new Error("a recent change is still propagating"));
 }
 

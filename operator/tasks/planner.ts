@@ -13,7 +13,7 @@ import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task
 import { leftOutDocuments, type PlanChunkDocument, planDocuments, type TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
-import type { LeftOutDevice, RunTargets } from "../../fleet/tasks/targets.ts";
+import { type LeftOutDevice, missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -30,7 +30,7 @@ type Planned =
 type PlannerContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
 /** Reasons for leaving a device out that waiting would not change. */
-const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["UpdaterTooOld", "SharedId"]);
+const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>(["UpdaterTooOld", "SharedId", "OnHold"]);
 
 /** Finds or creates plans, and tracks by the monotonic clock how long each run has waited for one. */
 export class Planner {
@@ -103,7 +103,7 @@ export async function planRun(context: PlannerContext, run: TaskRun, mayWait = f
   const unknown = leftOut.filter(({ reason }) => !SETTLED_REASONS.has(reason)).map(({ id }) => id);
   const decision = decide({
     targets: canaries.length + others.length,
-    lacksCanary: leftOut.some(({ isCanary }) => isCanary),
+    lacksCanary: missingCanaries(targets).length > 0,
     isUnsettled: mayWait && unknown.length > 0,
   });
   if (decision.kind === "fail") return await fail(context, run, decision.reason, leftOut);

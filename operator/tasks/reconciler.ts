@@ -9,6 +9,7 @@
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEADLINE_SETTLE_MS, LOST_RACE_PAUSE_MS, UPDATER_LOOK_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
+import { isOnHold } from "../../fleet/holds.ts";
 import type { StoreWrite } from "../../fleet/stores/port.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
@@ -38,6 +39,8 @@ interface ActiveRun extends ReleasedRun {
   readonly results: RunResults;
   /** Devices that have finished and may still have an intent. */
   readonly finished: Set<string>;
+  /** Devices that were put on hold or retired, and may have an intent that they have not accepted. */
+  readonly barred: Set<string>;
 }
 
 type StatusChange = Pick<RunStatusFacts, "phase" | "reason"> & Partial<RunStatusFacts>;
@@ -64,8 +67,18 @@ export class RunReconciler {
     if (active === undefined) return 0;
     active.progress.release(deviceId);
     if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
+    else if (this.#isBarred(deviceId)) active.barred.add(deviceId);
     // Coalesces the echoes of this operator's own writes.
     return LOST_RACE_PAUSE_MS;
+  }
+
+  /** A device's hold may have begun or ended. */
+  onDevice(deviceId: string): void {
+    for (const [runId, { barred, progress }] of this.#active) {
+      if (progress.stateOf(deviceId) === undefined) continue;
+      if (this.#isBarred(deviceId)) barred.add(deviceId);
+      this.#context.enqueue(runId);
+    }
   }
 
   /** A plan may be the only trace of a run that was deleted while no operator was running. */
@@ -132,6 +145,7 @@ export class RunReconciler {
     }
     for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
     const finished = new Set<string>();
+    const barred = new Set(this.#context.intents.of(runId).keys().filter((id) => this.#isBarred(id)));
     const expiresAtMs = Date.parse(manifest.expiresAt);
     const results = new RunResults(this.#context, {
       runId,
@@ -143,7 +157,7 @@ export class RunReconciler {
       },
     });
     results.watch();
-    this.#active.set(runId, { plan, expiresAtMs, progress, results, finished, checkedWave: null });
+    this.#active.set(runId, { plan, expiresAtMs, progress, results, finished, barred, checkedWave: null });
     return null;
   }
 
@@ -159,7 +173,11 @@ export class RunReconciler {
     const { expiresAtMs, progress, results } = active;
     // An unread result would look like a device that has not finished.
     if (!results.hasSynced) return null;
-    const removeMs = await this.#removeFinishedIntents(run.metadata.uid, active);
+    const runId = run.metadata.uid;
+    const removeMs = soonest(
+      await this.#removeFinishedIntents(runId, active),
+      await this.#withdrawBarred(runId, active),
+    );
     const decide = () => decideRun({ nowMs: time.nowMs(), expiresAtMs, ...progress.counts });
     let decision = decide();
     if (decision.kind === "fail" && isTimeout(decision.reason)) {
@@ -196,6 +214,10 @@ export class RunReconciler {
         const lastError = `${released.deviceId}: lost its authorization before its release`;
         return await this.#end(run, { phase: "Failed", reason: "TargetRevoked", lastError });
       }
+      case "held": {
+        const reportMs = await this.#reportRunning(run, active, active.progress.lastError ?? released.why);
+        return soonest(reportMs, released.waitMs, Math.max(0, active.expiresAtMs - this.#context.time.nowMs()));
+      }
       case "observed":
         return null;
       case "over":
@@ -213,6 +235,24 @@ export class RunReconciler {
       finished.delete(deviceId);
     }));
     return finished.size > 0 ? 0 : null;
+  }
+
+  /** A local hold does not count: the updater enforces it, and can still run the intent afterwards. */
+  #isBarred(deviceId: string): boolean {
+    const spec = this.#context.fleet.device(deviceId)?.device?.spec;
+    return spec !== undefined && (spec.retired !== undefined || isOnHold({ spec }, this.#context.time.nowMs()));
+  }
+
+  /** Otherwise a device that is offline would upgrade and reboot on its return, in the middle of its hold. */
+  async #withdrawBarred(runId: string, { barred, results }: ActiveRun): Promise<RequeueMs> {
+    await Promise.all(
+      barred.values().take(WITHDRAW_BATCH).toArray().map(async (deviceId) => {
+        const isUnanswered = await results.get(deviceId) === null;
+        if (isUnanswered && this.#isBarred(deviceId)) await removeIntent(this.#context, { deviceId, runId });
+        barred.delete(deviceId);
+      }),
+    );
+    return barred.size > 0 ? 0 : null;
   }
 
   /** Reports what is holding up planning, on a best-effort basis: the cause may be an unreachable broker. */

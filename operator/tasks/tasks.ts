@@ -51,6 +51,10 @@ export class Tasks {
     inform(manifests, { onPut: ({ key }) => this.#reconciler.onPlan(key) });
   }
 
+  onDevice(deviceId: string): void {
+    this.#reconciler.onDevice(deviceId);
+  }
+
   /** Enqueues every run after an outage. */
   resync(): void {
     const { enqueue, intents, runs } = this.#context;

@@ -43,6 +43,15 @@ function testBothSources(test: RegisterTest): void {
     const make = (world: GroupsWorld) =>
       kind === "bucket" ? new BucketGroupSource({ bus: world.bus, log: world.log }) : deviceSpecGroups;
 
+    test(`${kind} gives a retired device no groups`, async (world) => {
+      await world.setGroups(kind, "d1", ["edge"]);
+      const device = await world.device("d1");
+      const retired = { ...device, spec: { ...device.spec, retired: { at: device.metadata.creationTimestamp } } };
+      await followed(make(world), async ({ source }) => {
+        assertEquals([await source.groupsOf(retired), await (await source.read()).groupsOf(retired)], [[], []]);
+      });
+    });
+
     test(`${kind} reports the groups that a device was given, and those that it is given then`, async (world) => {
       await world.setGroups(kind, "d1", ["edge", "site:b/2"]);
       await followed(make(world), async ({ source }) => {

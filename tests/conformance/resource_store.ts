@@ -133,6 +133,13 @@ function testWrites(test: RegisterTest): void {
     assertEquals(await store.changeSpec("AgentRelease", "other", {}, "1"), { ok: false, why: "not-found" });
   });
 
+  test("changeSpec() removes a member that is given as undefined", async (store) => {
+    const spec = { groups: ["edge"], hold: { reason: "audit", until: "2030-01-01T00:00:00.000Z" } };
+    const { metadata } = made(await store.create("Device", { name: "d1", labels: {}, spec }));
+    made(await store.changeSpec("Device", "d1", { hold: undefined }, metadata.resourceVersion));
+    assertEquals((await store.get("Device", "d1"))?.spec, { groups: ["edge"] });
+  });
+
   test("replaceStatus() leaves spec, labels and generation as they are", async (store) => {
     const created = made(await store.create("AgentRelease", { name: "stable", labels: { a: "b" }, spec: SPEC }));
     const status = sampleReleaseStatus({ targets: 3 });

@@ -75,7 +75,7 @@ export class ScriptedDevice {
   }
 
   /** Publishes who it is. */
-  async publishInfo(): Promise<void> {
+  async publishInfo(changes: Partial<DeviceInfo> = {}): Promise<void> {
     const { arch = "x86_64", capabilities = ["https"], form = "script" } = this.#script;
     const info: DeviceInfo = {
       schema: 1,
@@ -90,7 +90,7 @@ export class ScriptedDevice {
       startedAt: now(),
       updatedAt: now(),
     };
-    await this.#put(BUCKETS.deviceInfo, info);
+    await this.#put(BUCKETS.deviceInfo, { ...info, ...changes });
   }
 
   /** Sends one heartbeat. */

@@ -15,7 +15,18 @@ import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
 import { parseLine } from "../fakes/memory_fleetctl.ts";
 
-const PAGES = ["", "/manifests", "/tasks", "/schedules", "/artifacts", "/advice", "/scripting", "/status", "/history"];
+const PAGES = [
+  "",
+  "/manifests",
+  "/tasks",
+  "/schedules",
+  "/artifacts",
+  "/advice",
+  "/scripting",
+  "/status",
+  "/history",
+  "/../operations/holds",
+];
 const DOC = PAGES.map((page) => Deno.readTextFileSync(new URL(`../../docs/fleetctl${page}.md`, import.meta.url))).join(
   "\n",
 );
@@ -37,6 +48,9 @@ Deno.test("docs/fleetctl.md names every command, option, count and exit code", a
   const commands = ["apply", "get", "watch", "describe", "delete", "release pause", "release resume", "release retry"];
   const more = [
     "device confirm",
+    "device hold",
+    "device retire",
+    "device replace",
     "release devices",
     "deployment devices",
     "task run",

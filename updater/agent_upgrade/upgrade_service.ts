@@ -8,6 +8,7 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
+import type { DeviceHold } from "../../contracts/hold.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";
@@ -46,6 +47,7 @@ interface UpgradeServiceOptions {
   /** Shared with system upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly systemUpgrades: SystemUpgrades;
+  readonly readHold?: () => Promise<DeviceHold | undefined>;
 }
 
 export class UpgradeService implements UpdaterHandlers {
@@ -59,6 +61,7 @@ export class UpgradeService implements UpdaterHandlers {
     const { fs, paths, machine, journal, lock, updaterVersion, schemes, systemUpgrades, journalUnit } = this.#options;
     // Not cached, so that a fix to the link shows at once.
     const selection = await selectedBinary(fs, paths);
+    const hold = await this.#options.readHold?.();
     const capabilities = [...schemes, ...systemUpgrades.capabilities];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
     return defined({
@@ -68,6 +71,7 @@ export class UpgradeService implements UpdaterHandlers {
       ledgerProblem: systemUpgrades.ledgerProblem,
       linkProblem: selection.problem,
       journalProblem: journal.problem,
+      hold,
     });
   }
 
@@ -80,6 +84,7 @@ export class UpgradeService implements UpdaterHandlers {
     const { machine, journal, lock, deviceId, arch, schemes, systemUpgrades } = this.#options;
     const digest = canonicalDigest(document);
     const admission = await lock.hold(async () => {
+      const hold = await this.#options.readHold?.();
       const decision = admit(machine.record, attempt, digest, {
         deviceId,
         arch,
@@ -87,6 +92,7 @@ export class UpgradeService implements UpdaterHandlers {
         reserveComplete: journal.reserveComplete,
         systemUpgradeActive: systemUpgrades.active,
         stopping: machine.stopping,
+        hold,
       });
       return decision.kind === "admit" ? await this.#begin(attempt, digest, signal, agentVersion) : decision;
     });
@@ -151,7 +157,7 @@ export class UpgradeService implements UpdaterHandlers {
 
 export type AdmissionFacts =
   & Pick<UpgradeServiceOptions, "deviceId" | "arch" | "schemes">
-  & Pick<Availability, "stopping" | "systemUpgradeActive" | "reserveComplete">;
+  & Pick<Availability, "stopping" | "hold" | "systemUpgradeActive" | "reserveComplete">;
 
 type Admission =
   | { readonly kind: "admit" }

@@ -34,6 +34,7 @@ import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
 import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
+import { readHold } from "./hold.ts";
 
 interface ServeCommand {
   readonly paths: ManagedPaths;
@@ -151,11 +152,11 @@ async function recoverUpdater(
   if (!isActive(record)) await store.refillReserve();
   const proceed = await machine.recover();
 
-  const lock = new Mutex();
+  const admission = { lock: new Mutex(), readHold: () => readHold(common) };
   const systemUpgrades = await openSystemUpgrades({
     ...common,
     deviceId,
-    lock,
+    ...admission,
     onFatal,
     agentSide: () => ({ active: isActive(machine.record), quarantined: isQuarantined(machine.record) }),
     context: underSystemd ? await aptContext(common) : null,
@@ -165,7 +166,7 @@ async function recoverUpdater(
     ...common,
     machine,
     journal: store,
-    lock,
+    ...admission,
     systemUpgrades,
     deviceId,
     arch,

@@ -6,6 +6,7 @@
 import { defined } from "../../contracts/defined.ts";
 import type { FailureClass } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { DeviceHold } from "../../contracts/hold.ts";
 import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater_protocol.ts";
 
 /** Builds a refusal. Every class but `policy` is retryable. `field` names the offending field of the request. */
@@ -50,6 +51,7 @@ export function wrongDevice(wanted: string, actual: string): Refused {
 export interface Availability {
   readonly stopping: boolean;
   readonly quarantined: boolean;
+  readonly hold?: DeviceHold | undefined;
   readonly agentUpgradeActive: boolean;
   readonly systemUpgradeActive: boolean;
   /** Whether the store that would record the attempt has all its reserve slots. */
@@ -62,6 +64,7 @@ export function refuseIfUnavailable(now: Availability, store: "journal" | "ledge
   if (now.quarantined) {
     return refuseForNow("E_QUARANTINED", "the device is quarantined: run `fleet-updater repair` as root");
   }
+  if (now.hold !== undefined) return refuseForNow("E_ON_HOLD", `on hold until ${now.hold.until}: ${now.hold.reason}`);
   if (now.agentUpgradeActive) return refuseForNow("E_BUSY", "an agent upgrade is under way");
   if (now.systemUpgradeActive) return refuseForNow("E_BUSY", "a system upgrade is under way");
   if (!now.reserveComplete) {

@@ -7,6 +7,7 @@
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { DeviceHold } from "../../contracts/hold.ts";
 import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
@@ -57,6 +58,7 @@ interface ServiceOptions extends SystemMachineOptions {
   /** Shared with agent upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
+  readonly readHold?: () => Promise<DeviceHold | undefined>;
 }
 
 export class SystemUpgradeService implements SystemUpgrades {
@@ -82,6 +84,7 @@ export class SystemUpgradeService implements SystemUpgrades {
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {
     const { agentSide, clock, deviceId, store, lock } = this.#options;
     return lock.hold(async () => {
+      const hold = await this.#options.readHold?.();
       const digest = canonicalDigest(document);
       const { active, quarantined } = agentSide();
       const decision = admitUpgrade(this.#machine.record, attempt, digest, {
@@ -91,6 +94,7 @@ export class SystemUpgradeService implements SystemUpgrades {
         quarantined,
         reserveComplete: store.reserveComplete,
         stopping: this.#machine.stopping,
+        hold,
       });
       if (decision.kind === "refuse") return { ok: false, refusal: decision.refusal };
       if (decision.kind === "answer") return { ok: true, status: decision.status };

@@ -93,6 +93,52 @@ spec:
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                hold:
+                  description: Stops new upgrades, tasks and container changes for a while.
+                  type: object
+                  required:
+                    - reason
+                    - until
+                  properties:
+                    reason:
+                      description: Why, for whoever wonders about this device. One line of text, up to 128 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    until:
+                      description: When the hold ends by itself. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                retired:
+                  description: Takes the device out of all its groups, whatever their source.
+                  type: object
+                  required:
+                    - at
+                  properties:
+                    at:
+                      description: When it was retired. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    reason:
+                      description: Why it was retired. One line of text, up to 128 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    replacedBy:
+                      description: The device that took over its groups and labels. A device id (lower-case letters, digits and inner
+                        hyphens), up to 63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
             status:
               description: The observed state. Only the operator writes it.
               type: object
@@ -403,6 +449,26 @@ spec:
                       blocking:
                         description: Whether this failure is why the desired release is Failed.
                         type: boolean
+                localHold:
+                  description: The hold that 'fleet-updater hold' set on the device, as last reported.
+                  type: object
+                  required:
+                    - reason
+                    - until
+                  properties:
+                    reason:
+                      description: Why, for whoever wonders about this device. One line of text, up to 128 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                    until:
+                      description: When the hold ends by itself. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 sharedIdSince:
                   description: When two machines were first seen using this id. Cleared when a person confirms one. A UTC time such as
                     2026-01-31T12:00:00.000Z.

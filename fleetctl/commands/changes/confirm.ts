@@ -54,7 +54,7 @@ export async function reviewChange<K extends ResourceKind>(
   const named = new Set(names);
   const changed = ofKind(before, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
   const after = [...before.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
-  const impact = fleetImpact(before, after);
+  const impact = fleetImpact(before, after, [], context.fleet.nowMs());
   const action = `${verb} ${[...named].map((name) => qualifiedName(kind, name)).join(", ")}`;
   if (dryRun) return await terminal.out(`${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n`);
   if (impact.newAttempts === 0 && impact.workloadsChanged === 0) return;

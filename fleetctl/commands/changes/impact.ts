@@ -10,6 +10,7 @@ import type { Device, DeviceStatus } from "../../../contracts/device_resource.ts
 import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../../contracts/fleet_deployment.ts";
 import { place } from "../../../contracts/placement.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
+import { grantedGroups, whyLeftAlone } from "../../../fleet/holds.ts";
 import {
   type AttemptDecision,
   decideAttempt,
@@ -81,6 +82,7 @@ export function fleetImpact(
   before: FleetState,
   after: FleetState,
   itemized: readonly { readonly kind: ResourceKind; readonly name: string }[] = [],
+  nowMs = Date.now(),
 ): FleetImpact {
   const namesOf = (kind: ResourceKind) => itemized.filter((item) => item.kind === kind).map(({ name }) => name);
   const releases = namesOf("AgentRelease").map((release): ReleaseImpact => (
@@ -93,7 +95,7 @@ export function fleetImpact(
   const devices: DeviceImpact[] = [];
   let newAttempts = 0;
   let workloadsChanged = 0;
-  for (const change of deviceChanges(before, after)) {
+  for (const change of deviceChanges(before, after, nowMs)) {
     const { device, was, will, deployments: { gained, changed, lost } } = change;
     // A device that is still waiting for one version is affected too if it gets another instead.
     if (will.upgradeTo !== undefined && will.upgradeTo !== was?.upgradeTo) newAttempts++;
@@ -130,8 +132,8 @@ interface DeviceChange {
   readonly deployments: DeviceImpact["deployments"];
 }
 
-function* deviceChanges(before: FleetState, after: FleetState): Iterable<DeviceChange> {
-  const [outlookBefore, outlookAfter] = [outlookIn(before), outlookIn(after)];
+function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<DeviceChange> {
+  const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
   const formerDevices = byName(ofKind(before, "Device"));
   for (const device of ofKind(after, "Device")) {
     const former = formerDevices.get(device.metadata.name);
@@ -141,14 +143,14 @@ function* deviceChanges(before: FleetState, after: FleetState): Iterable<DeviceC
   }
 }
 
-function outlookIn(fleet: FleetState): (device: Device) => Outlook {
+function outlookIn(fleet: FleetState, nowMs: number): (device: Device) => Outlook {
   const releases = ofKind(fleet, "AgentRelease");
   const deployments = ofKind(fleet, "FleetDeployment");
   return (device) => {
-    const subject = { groups: device.spec.groups, labels: device.metadata.labels ?? {} };
+    const subject = { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
     const desired = selectRelease(releases, subject);
     const release = desired.kind === "release" ? desired.release : undefined;
-    const { reason, write } = predictAttempt(device, desired);
+    const { reason, write } = predictAttempt(device, desired, nowMs);
     return {
       desired,
       release: release?.metadata.name,
@@ -159,7 +161,8 @@ function outlookIn(fleet: FleetState): (device: Device) => Outlook {
   };
 }
 
-function predictAttempt({ metadata, status }: Device, desired: Outlook["desired"]): AttemptDecision {
+function predictAttempt(device: Device, desired: Outlook["desired"], nowMs: number): AttemptDecision {
+  const { metadata, status } = device;
   const rolledBack = status?.desiredReason === "RolledBack";
   return decideAttempt({
     deviceId: metadata.name,
@@ -171,6 +174,7 @@ function predictAttempt({ metadata, status }: Device, desired: Outlook["desired"
     notRetried: status?.notRetried ?? status?.failedIdentities ?? [],
     quarantined: status?.quarantined ?? false,
     hasSharedId: status?.sharedIdSince !== undefined,
+    leftAlone: whyLeftAlone(device, nowMs),
     desired,
   });
 }

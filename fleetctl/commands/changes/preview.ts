@@ -56,13 +56,13 @@ export function previewApply(inputs: readonly ManifestInput[], before: FleetStat
   const after = [...resources.values()];
   const tasks = inputs.flatMap((input, index): TaskImpact[] => {
     if (input.kind !== "TaskRun" || results[index]?.action !== "created") return [];
-    return [{ task: input.name, ...previewRun(input.spec, ofKind(after, "Device")) }];
+    return [{ task: input.name, ...previewRun(input.spec, ofKind(after, "Device"), nowMs) }];
   });
   const schedules = inputs.flatMap(({ kind, name }) => {
     const applied = resources.get(qualifiedName(kind, name));
     return applied?.kind === "TaskSchedule" ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
   });
-  return { results, impact: fleetImpact(before, after, inputs), tasks, schedules };
+  return { results, impact: fleetImpact(before, after, inputs, nowMs), tasks, schedules };
 }
 
 export function renderPreview(

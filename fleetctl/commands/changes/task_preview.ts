@@ -11,8 +11,9 @@ import type { TaskRunSpec } from "../../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../../contracts/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../../fleet/display/blocks.ts";
 import { age, counted, partialList } from "../../../fleet/display/format.ts";
+import { grantedGroups, isOnHold } from "../../../fleet/holds.ts";
 import { Ticks, tickText } from "../../../fleet/schedules/ticks.ts";
-import { TargetCollector } from "../../../fleet/tasks/targets.ts";
+import { missingCanaries, TargetCollector } from "../../../fleet/tasks/targets.ts";
 import { indentedLines, renderFields } from "../../render/description.ts";
 import type { Paint } from "../../render/terminal.ts";
 import { GROUPS_FROM } from "./impact.ts";
@@ -28,6 +29,8 @@ interface RunPreview {
   /** Devices that match but cannot run a system upgrade. They are not targets. */
   readonly incapable: number;
   readonly incapableCanaries: number;
+  /** The part of `incapable` that is on hold. */
+  readonly onHold: number;
   /** Devices that have the labels but are not in an allowed group. They are not targets. */
   readonly unauthorized: number;
   readonly deadlineSeconds: number;
@@ -57,23 +60,32 @@ export function previewSchedule(
     schedule: metadata.name,
     suspended: spec.suspend ?? false,
     nextTicks,
-    ...previewRun(spec.template, devices),
+    ...previewRun(spec.template, devices, nowMs),
   };
 }
 
-export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>): RunPreview {
+export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs = Date.now()): RunPreview {
   const collector = new TargetCollector(spec);
   const online = new Set<string>();
   const unknown = new Set<string>();
   let unauthorized = 0;
-  for (const { metadata: { labels = {}, name: id }, spec: { groups }, status } of devices) {
+  for (const device of devices) {
+    const { metadata: { labels = {}, name: id }, status } = device;
+    const groups = grantedGroups(device);
     if (spec.targetSelector.matchExpressions !== undefined || !labelsMatch(spec.targetSelector, labels)) continue;
     if (!spec.allowedGroups.some((group) => groups.includes(group))) unauthorized++;
     if (status?.liveness === "Online") online.add(id);
     if (status?.capabilities === undefined) unknown.add(id);
     // It may yet report the capability, so count it as a target.
     const capabilities = status?.capabilities ?? [APT_FULL_UPGRADE_V1];
-    collector.add({ id, groups, labels, capabilities, hasSharedId: status?.sharedIdSince !== undefined });
+    collector.add({
+      id,
+      groups,
+      labels,
+      capabilities,
+      hasSharedId: status?.sharedIdSince !== undefined,
+      isOnHold: isOnHold(device, nowMs),
+    });
   }
   const { canaries, leftOut, others } = collector.targets();
   const targets = [...canaries, ...others];
@@ -83,7 +95,8 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>): RunPre
     offline: targets.filter((id) => !online.has(id)).length,
     unknown: targets.filter((id) => unknown.has(id)).length,
     incapable: leftOut.length,
-    incapableCanaries: leftOut.filter(({ isCanary }) => isCanary).length,
+    incapableCanaries: missingCanaries({ canaries, leftOut, others }).length,
+    onHold: leftOut.filter(({ reason }) => reason === "OnHold").length,
     unauthorized,
     deadlineSeconds: spec.deadlineSeconds,
     devices: targets,
@@ -101,7 +114,7 @@ export function earlyFailure({ incapableCanaries, targets }: RunPreview): "NoTar
 const NAMED_MAX = 10;
 
 export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: Paint): string {
-  const { devices, incapable, incapableCanaries, offline, targets, unauthorized, unknown } = preview;
+  const { devices, incapable, incapableCanaries, offline, onHold, targets, unauthorized, unknown } = preview;
   const failure = earlyFailure(preview);
   const names = partialList(devices.slice(0, NAMED_MAX), targets);
   const late = `${counted(offline, "target")}, which must reconnect and finish before the deadline`;
@@ -113,7 +126,8 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
     ["Canaries", failure === undefined ? canariesCell(preview) : undefined],
     ["Offline", offline === 0 ? "none" : toned(late, "busy")],
     ["Unknown", unknown === 0 ? undefined : toned(silent, "busy")],
-    ["Left out", `${incapable} unable to run system upgrades, ${unauthorized} not in an allowed group`],
+    ["Left out", `${incapable - onHold} unable to run system upgrades, ${unauthorized} not in an allowed group`],
+    ["On hold", onHold === 0 ? undefined : toned(`${counted(onHold, "device")}, also left out`, "busy")],
     ["Groups", `from ${GROUPS_FROM}; an operator with another groups.source may pick other targets`],
     ["Deadline", `${age(preview.deadlineSeconds * 1_000)} after creation, for all targets`],
   ];

@@ -6,7 +6,7 @@
 import { isFleetError } from "../../../contracts/errors.ts";
 import { CONFLICT_RETRIES_MAX } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import type { ResourceOf, ResourceStore } from "../../../fleet/stores/port.ts";
+import type { ResourceOf, ResourceStore, SpecMembers } from "../../../fleet/stores/port.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";
 
@@ -49,7 +49,7 @@ export function changeFields<K extends ResourceKind>(
   store: ResourceStore,
   kind: K,
   name: string,
-  fields: (stored: ResourceOf[K]) => Partial<ResourceOf[K]["spec"]> | null,
+  fields: (stored: ResourceOf[K]) => SpecMembers<K> | null,
 ): Promise<{ readonly resource: ResourceOf[K]; readonly changed: boolean } | null> {
   let maybeWritten = false;
   return retryOnConflict(verb, store, kind, name, async (stored) => {

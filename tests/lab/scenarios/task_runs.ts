@@ -8,7 +8,7 @@ import { FleetctlProgram } from "../../fleet/fleetctl_program.ts";
 import { FleetOperator } from "../../fleet/fleet_operator.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
-import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
+import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import type { Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
 
@@ -117,8 +117,28 @@ const scheduledRun: Scenario = {
   },
 };
 
-/** Every scenario of task runs. */
-export const TASK_RUNS: readonly Scenario[] = [personsRun, scheduledRun].map((one) => ({
-  ...one,
-  tools: REPOSITORY_TOOLS,
-}));
+const localHold: Scenario = {
+  name: "local-hold",
+  title: "fleet-updater hold shows in get devices, outlasts a restart, and defers an upgrade until it ends by itself",
+  async run(lab) {
+    await withOperator(lab, async (fleetctl) => {
+      await lab.device.sh("fleet-updater hold --reason 'new disk'");
+      const isShown = async () => /OnHold +local hold.*new disk/.test(await fleetctl("get", "devices"));
+      await waitUntil("the hold to show", isShown, 60_000, 1_000);
+      await lab.device.sh(`systemctl restart ${UPDATER} ${AGENT}`);
+      const attempt = await lab.release({ version: "2.0.0" });
+      await waitUntil("the deferral", async () => (await lab.heartbeat()).includes('"OnHold"'), 60_000, 500);
+      assertEquals((await lab.state())?.transaction, null);
+      await lab.device.sh("fleet-updater hold --reason 'nearly done' --until 5s");
+      assertEquals((await lab.ended(attempt)).phase, "complete");
+      await waitUntil("the hold to go", async () => !/hold/i.test(await fleetctl("get", "devices")), 60_000, 1_000);
+    });
+  },
+};
+
+/** Every scenario of task runs, schedules and holds. */
+export const TASK_RUNS: readonly Scenario[] = [
+  { ...personsRun, tools: REPOSITORY_TOOLS },
+  { ...scheduledRun, tools: REPOSITORY_TOOLS },
+  localHold,
+];

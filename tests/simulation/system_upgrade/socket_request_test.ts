@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import type { DeviceHold } from "../../../contracts/hold.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
@@ -24,6 +25,7 @@ async function withUpdater(
     ask: (request: Record<string, unknown>) => Promise<UpdaterResponse>,
     goOn: (result: StepResult) => void,
   ) => Promise<void>,
+  readHold: () => Promise<DeviceHold | undefined> = () => Promise.resolve(undefined),
 ): Promise<void> {
   const [scenario] = SCENARIOS;
   assert(scenario !== undefined);
@@ -37,7 +39,7 @@ async function withUpdater(
   const onFatal = (error: unknown) => {
     throw error;
   };
-  const common = { fs: disk, paths: PATHS, clock, log };
+  const common = { fs: disk, paths: PATHS, clock, log, readHold };
   const context = { ...common, fetcher: fetcherOf(scenario), prober: proberOf(scenario), services };
   const machine = new AgentUpgradeMachine({ record, store, context, onFatal });
   const lock = new Mutex();
@@ -161,3 +163,20 @@ Deno.test("over the socket: an invalid attempt is refused, naming the field", ()
       assertEquals([answer.error.code, answer.error.field], ["E_REQUEST_INVALID", field]);
     }
   }));
+
+Deno.test("over the socket: a hold defers new attempts of both kinds, but not one that has started", () => {
+  const hold = { reason: "disk", until: "2030-01-01T00:00:00.000Z" };
+  let isHeld = true;
+  return withUpdater(async (ask) => {
+    const system = { request: "system-upgrade", attempt: sampleSystemAttempt() };
+    for (const request of [system, { request: "upgrade", attempt: sampleAttempt() }]) {
+      const answer = await ask(request);
+      assertEquals(!answer.ok && [answer.error.code, answer.error.retryable], ["E_ON_HOLD", true]);
+    }
+    isHeld = false;
+    assertEquals(codeOf(await ask(system)), "ok");
+    isHeld = true;
+    const again = await ask(system);
+    assertEquals(again.ok && again.state.hold, hold);
+  }, () => Promise.resolve(isHeld ? hold : undefined));
+});

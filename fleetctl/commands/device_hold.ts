@@ -1,0 +1,221 @@
+/**
+ * `fleetctl device hold`, `unhold`, `retire`, `reinstate` and `replace`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/device_resource.ts";
+import { reasonText } from "../../contracts/hold.ts";
+import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
+import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { activeHolds, holdText } from "../../fleet/holds.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { ResourceStore, SpecMembers } from "../../fleet/stores/port.ts";
+import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { note } from "../render/terminal.ts";
+import { checked, checkedName } from "./arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
+import { conflictError } from "./changes/plan.ts";
+import { changeFields, retryOnConflict, writeOnce } from "./changes/write.ts";
+import { notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HOLD_HELP = `
+Examples:
+  fleetctl device hold device-1 --reason "customer demo"             for 24 hours
+  fleetctl device hold device-1 device-2 --reason audit --until 14d
+  fleetctl device unhold device-1
+
+A device on hold gets no agent upgrades, tasks or container changes. An upgrade that has started finishes.`;
+
+const RETIRE_HELP = `
+Examples:
+  fleetctl device retire device-1 --reason sold --dry-run
+  fleetctl device replace device-1 device-9  give device-9 the groups and labels of device-1, and retire that
+  fleetctl device reinstate device-1
+
+Nothing targets a retired device, and it removes its containers when it next connects. Volumes stay on it.`;
+
+interface DeviceChange {
+  readonly verb: string;
+  readonly done: string;
+  /** Whether to ask before it starts upgrades or removes containers. */
+  readonly asks?: true;
+  /** Null if the device is already as wanted. */
+  readonly fields: (device: Device) => SpecMembers<"Device"> | null;
+  readonly notes?: (device: Device, fleet: FleetAccess) => string[] | Promise<string[]>;
+}
+
+const UNHOLD: DeviceChange = {
+  verb: "Unhold",
+  done: "hold ended",
+  fields: ({ spec }) => spec.hold === undefined ? null : { hold: undefined },
+  notes: (device, fleet) =>
+    activeHolds(device, fleet.nowMs())
+      .map((hold) => `still on hold ${holdText(hold)}; to end that, run 'fleet-updater unhold' there`),
+};
+
+const REINSTATE: DeviceChange = {
+  verb: "Reinstate",
+  done: "reinstated",
+  asks: true,
+  fields: ({ spec }) => spec.retired === undefined ? null : { retired: undefined },
+};
+
+export function addDeviceHolds(device: Command, runner: CommandRunner): void {
+  const deviceName = (name: string) => checkedName(device, "Device", name.replace(/^device\//, ""));
+  const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceChange) =>
+    device.command(name).argument("<names...>", "device names").addHelpText("after", help)
+      .action((names: string[], options: Options & ChangeOptions) =>
+        runner.connected(
+          (given: ChangeOptions & { names: string[] }, context) =>
+            reviewAndChange(given, checked(device, () => change(options, context.fleet.nowMs())), context),
+          { ...options, names: names.map(deviceName) },
+        )
+      );
+  add("hold", HOLD_HELP, holding).description("leave devices alone for a while")
+    .requiredOption("--reason <text>", "why; required")
+    .option("--until <when>", "4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at most 90 days (default: 24h)");
+  add("unhold", HOLD_HELP, () => UNHOLD).description("end a hold early");
+  addChangeOptions(add("retire", RETIRE_HELP, retiring)).description("take broken or sold devices out of the fleet")
+    .option("--reason <text>", "why");
+  addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
+  addChangeOptions(device.command("replace")).description("let a new device take over from an old one")
+    .argument("<old>", "the device to retire", deviceName).argument("<new>", "its successor", deviceName)
+    .addHelpText("after", RETIRE_HELP)
+    .action((from: string, to: string, options: ChangeOptions) => {
+      if (from === to) device.error("a device cannot replace itself; a new machine with the same id needs no command");
+      return runner.connected(replaceCommand, { ...options, from, to });
+    });
+}
+
+function holding(options: HoldOptions, nowMs: number): DeviceChange {
+  const hold = holdFromOptions(options, nowMs);
+  return {
+    verb: "Hold",
+    done: `on hold until ${hold.until}`,
+    fields: ({ spec }) => sameJson(spec.hold, hold) ? null : { hold },
+    notes: async ({ metadata, spec, status }, fleet) => {
+      if (spec.retired !== undefined) return ["it is retired, so the hold has no effect unless it is reinstated"];
+      const system = (await fleet.systemUpgrades(metadata.name)).found.map((one) => reportedValue(one.status));
+      if (system.some((one) => one && !isTerminalSystemPhase(one.phase))) {
+        return ["a system upgrade is under way and will finish, possibly with a reboot"];
+      }
+      return isTerminalPhase(status?.upgrade?.phase ?? "complete")
+        ? []
+        : ["an agent upgrade is under way and will finish"];
+    },
+  };
+}
+
+function retiring({ reason, replacedBy }: { reason?: string; replacedBy?: string }, nowMs: number): DeviceChange {
+  const given = defined({
+    reason: reason === undefined ? undefined : reasonText(reason.trim(), "--reason"),
+    replacedBy,
+  });
+  return {
+    verb: "Retire",
+    done: "retired",
+    asks: true,
+    fields: ({ spec }) => {
+      const retired = { at: new Date(nowMs).toISOString(), ...spec.retired, ...given };
+      return sameJson(retired, spec.retired) ? null : { retired };
+    },
+    notes: () => ["its NATS login still works; revoke it once the device has removed its containers, or is gone"],
+  };
+}
+
+function changed(device: Device, { fields }: DeviceChange): Device {
+  return { ...device, spec: defined({ ...device.spec, ...fields(device) }) as DeviceSpec };
+}
+
+async function reviewAndChange(
+  options: ChangeOptions & { readonly names: readonly string[] },
+  change: DeviceChange,
+  context: CommandContext,
+): Promise<ExitCode> {
+  if (change.asks) {
+    await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => changed(device, change), context);
+  }
+  let exitCode: ExitCode = EXIT.ok;
+  for (const name of new Set(options.names)) {
+    const exists = options.dryRun ? await context.fleet.store.get("Device", name) : await write(name, change, context);
+    if (!exists) exitCode = await notFound("Device", name, context);
+  }
+  return exitCode;
+}
+
+/** Returns whether the device exists. */
+async function write(name: string, change: DeviceChange, { fleet, terminal }: CommandContext): Promise<boolean> {
+  const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
+  if (result === null) return false;
+  await terminal.out(`${qualifiedName("Device", name)} ${result.changed ? change.done : "unchanged"}\n`);
+  for (const text of await change.notes?.(result.resource, fleet) ?? []) await note(terminal, `${name}: ${text}`);
+  return true;
+}
+
+/** Writes the successor first. If it is interrupted, the same command finishes the job. */
+async function replaceCommand(
+  options: ChangeOptions & { readonly from: string; readonly to: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, fleet: { store }, terminal } = context;
+  const { dryRun, from, to } = options;
+  const [old, present] = await Promise.all([store.get("Device", from), store.get("Device", to)]);
+  if (old === null) return await notFound("Device", from, context);
+  const { labels, spec } = successor(old, to, present);
+  if (present?.status?.agentVersion === undefined) {
+    await note(terminal, `warning: ${to} has never reported; check its name`);
+  }
+  if (spec.groups.length === 0) {
+    await note(terminal, `warning: ${from} has no spec.groups to pass on; give ${to} its groups yourself`);
+  }
+  for (const pinned of await pinnedTo(from, store)) {
+    await note(terminal, `warning: ${pinned} selects ${DEVICE_ID_LABEL}=${from}; change it to ${to} yourself`);
+  }
+  const retire = retiring({ replacedBy: to }, fleet.nowMs());
+  const after = (device: Device) =>
+    device.metadata.name === from
+      ? changed(device, retire)
+      : { ...device, metadata: { ...device.metadata, labels }, spec };
+  await reviewChange("Swap", { ...options, kind: "Device", names: [from, to] }, after, context);
+  if (dryRun) return EXIT.ok;
+  await retryOnConflict("configure", store, "Device", to, async (stored) => {
+    const input = successor(old, to, stored);
+    const written = await writeOnce(() =>
+      stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
+    );
+    return written !== "unknown" && written.ok ? true : "retry";
+  });
+  await terminal.out(`${qualifiedName("Device", to)} has the groups and labels of ${from}\n`);
+  return await write(from, retire, context) ? EXIT.ok : await notFound("Device", from, context);
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */
+function successor({ metadata, spec: { groups, retired } }: Device, name: string, stored: Device | null) {
+  const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
+  if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);
+  if (stored?.spec.retired !== undefined) throw refusal(`${name} is retired; reinstate it first`);
+  const own = stored?.spec.groups.find((group) => !groups.includes(group));
+  if (own !== undefined) throw refusal(`${name} is in use in group ${own}; remove it from that group first`);
+  const labels = { ...stored?.metadata.labels, ...metadata.labels, [DEVICE_ID_LABEL]: name };
+  return { name, labels, spec: { ...stored?.spec, groups } };
+}
+
+/** The resources that select a device by its id, which a successor cannot inherit. */
+async function pinnedTo(id: string, store: ResourceStore): Promise<string[]> {
+  const lists = await Promise.all([
+    store.list("AgentRelease"),
+    store.list("FleetDeployment"),
+    store.list("TaskSchedule"),
+  ]);
+  return lists.flat()
+    .filter(({ spec }) =>
+      ("template" in spec ? spec.template : spec).targetSelector.matchLabels?.[DEVICE_ID_LABEL] === id
+    )
+    .map(({ kind, metadata }) => qualifiedName(kind, metadata.name));
+}

@@ -1,0 +1,45 @@
+/**
+ * The `--reason` and `--until` options that `fleetctl device hold` and `fleet-updater hold` share.
+ *
+ * @module
+ */
+import { accepts, decodeError } from "../contracts/codec.ts";
+import { instant } from "../contracts/formats.ts";
+import { type DeviceHold, reasonText } from "../contracts/hold.ts";
+import { HOLD_DEFAULT_MS, HOLD_MAX_S } from "../contracts/limits.ts";
+
+const DAY_MS = 86_400_000;
+const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
+const TIME = /^(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d)(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/;
+
+export interface HoldOptions {
+  readonly reason: string;
+  readonly until?: string | undefined;
+}
+
+/** @throws {FleetError} `E_DECODE` naming the option */
+export function holdFromOptions({ reason, until }: HoldOptions, nowMs: number): DeviceHold {
+  const untilMs = until === undefined ? nowMs + HOLD_DEFAULT_MS : parseUntil(until, nowMs);
+  if (Number.isNaN(untilMs)) {
+    throw decodeError(
+      "--until",
+      "must be a duration (4h, 3d), a UTC date (2027-01-31) or a time with its zone (2027-01-31T18:00Z)",
+    );
+  }
+  if (untilMs <= nowMs) {
+    throw decodeError("--until", `must be in the future; it is now ${new Date(nowMs).toISOString()}`);
+  }
+  if (untilMs > nowMs + HOLD_MAX_S * 1_000) {
+    throw decodeError("--until", `must be within ${HOLD_MAX_S * 1_000 / DAY_MS} days`);
+  }
+  return { reason: reasonText(reason.trim(), "--reason"), until: new Date(untilMs).toISOString() };
+}
+
+/** NaN for a number without a unit or a time without a zone, either of which would be a guess. */
+function parseUntil(text: string, nowMs: number): number {
+  const [, digits, unit = ""] = /^(\d+)([smhd])$/.exec(text) ?? [];
+  if (digits !== undefined) return nowMs + Number(digits) * (UNITS_MS[unit] ?? NaN);
+  const [, date, time = "00:00"] = TIME.exec(text) ?? [];
+  // The runtime would roll 30 February over into March.
+  return accepts(instant, `${date}T${time}:00.000Z`) ? Date.parse(text) : NaN;
+}

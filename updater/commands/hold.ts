@@ -1,0 +1,84 @@
+/**
+ * `fleet-updater hold` and `unhold`. The hold is a file that the service reads for each request, so the commands need
+ * neither the service nor the network, and a hold survives a reboot.
+ *
+ * @module
+ */
+import { decodeBytes } from "../../contracts/codec.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type DeviceHold, deviceHold } from "../../contracts/hold.ts";
+import { CLOCK_EARLIEST_MS, HOLD_FILE_MAX_BYTES, HOLD_MAX_S } from "../../contracts/limits.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
+import type { Logger } from "../../lib/log.ts";
+import { printable } from "../../lib/printable.ts";
+import { EXIT_CODES, usageError } from "../../lib/program.ts";
+import { EXIT_ACTIVE, idleCommand } from "./idle.ts";
+
+interface HoldContext {
+  readonly fs: FileSystem;
+  readonly paths: ManagedPaths;
+  readonly clock: Pick<Clock, "nowMs">;
+  readonly log: Logger;
+}
+
+type CommandContext = HoldContext & { readonly print: (text: string) => void; readonly signal: AbortSignal };
+
+const holdPath = ({ stateDirectory }: ManagedPaths) => `${stateDirectory}/hold.json`;
+
+/** The hold in force. An unreadable one is ignored: it has no known end, so it would strand the device. */
+export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<DeviceHold | undefined> {
+  const path = holdPath(paths);
+  try {
+    const bytes = await fs.readFile(path, HOLD_FILE_MAX_BYTES);
+    if (bytes === null) return undefined;
+    const hold = decodeBytes(deviceHold, bytes, HOLD_FILE_MAX_BYTES);
+    const leftMs = Date.parse(hold.until) - clock.nowMs();
+    // A clock that was years ahead must not hold the device for years. The factor allows for one that is now behind.
+    return leftMs > 0 && leftMs <= 2 * HOLD_MAX_S * 1_000 ? hold : undefined;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    log.state("hold", "ignoring an unreadable hold", { path, error: errorText(error) }, "warn");
+    return undefined;
+  }
+}
+
+/** Returns {@link EXIT_ACTIVE} if the hold is set, but an upgrade had already started. */
+export async function holdCommand(options: HoldOptions, context: CommandContext): Promise<number> {
+  const { clock, fs, paths, print, signal } = context;
+  if (clock.nowMs() < CLOCK_EARLIEST_MS) {
+    const message = "Cannot hold the device: its clock is not set, so the hold would end as soon as it is";
+    throw new FleetError(message, { code: "E_CLOCK_INSANE", failureClass: "environment" });
+  }
+  let hold;
+  try {
+    hold = holdFromOptions(options, clock.nowMs());
+  } catch (error) {
+    throw usageError("fleet-updater", error);
+  }
+  await asRoot(() => replaceFile(fs, holdPath(paths), new TextEncoder().encode(JSON.stringify(hold)), { mode: 0o600 }));
+  print(printable(`on hold until ${hold.until}: ${hold.reason}`));
+  // Asked after the write, so that no upgrade can start in between.
+  if (await idleCommand(paths, fs, () => {}, signal) !== EXIT_ACTIVE) return EXIT_CODES.ok;
+  print("an upgrade is already under way and will finish, possibly with a reboot; see fleet-updater status");
+  return EXIT_ACTIVE;
+}
+
+export async function unholdCommand({ fs, paths, print }: CommandContext): Promise<number> {
+  const wasThere = await asRoot(() => fs.remove(holdPath(paths)));
+  if (wasThere) await fs.syncDirectory(paths.stateDirectory);
+  print(wasThere ? "hold ended" : "no hold was set on this device");
+  return EXIT_CODES.ok;
+}
+
+async function asRoot<T>(change: () => Promise<T>): Promise<T> {
+  try {
+    return await change();
+  } catch (error) {
+    if (!isFleetError(error, "E_FS_EACCES")) throw error;
+    throw new FleetError("Cannot change the hold: permission denied; run this as root", { code: error.code });
+  }
+}
