@@ -4,7 +4,7 @@
  * @module
  */
 import type { AgentRelease } from "../contracts/agent_release.ts";
-import { BUCKETS } from "../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import type { Device } from "../contracts/device_resource.ts";
 import type { ResourceStore } from "../fleet/stores/port.ts";
 import type { BusEntry } from "../lib/bus/port.ts";
@@ -12,6 +12,7 @@ import { Devices } from "../operator/devices/devices.ts";
 import { type DeviceBucket, FleetCache } from "../operator/devices/fleet_cache.ts";
 import { Releases } from "../operator/releases/releases.ts";
 import { FakeOperatorContext } from "../tests/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../tests/fakes/memory_bus.ts";
 
 const ENCODER = new TextEncoder();
 const BOOT_ID = "b6d3a5ad-4b63-4d0e-9d3f-2f6a3d1c9b11";
@@ -76,9 +77,12 @@ export class OperatorFleet {
 
   private constructor(size: number) {
     this.size = size;
+    const broker = new MemoryBroker();
+    for (const spec of BUCKET_SPECS) broker.createBucket(spec, size);
     const { context } = this.#operator = new FakeOperatorContext({
       fleet: this.view,
       store: this.#store(),
+      bucket: (name) => broker.connect().bucket(name),
       time: { nowMs: () => this.#nowMs, watchedSinceMs: START_MS },
       statusWriteIntervalMs: 0,
       queue: (what) => {
@@ -88,7 +92,7 @@ export class OperatorFleet {
     });
     // No device goes stale, however long the benchmark takes.
     const bounds = { heartbeatIntervalMs: 1, staleAfterMs: 1e12, lostAfterMs: 1e12 };
-    this.#releases = new Releases(context, (id) => this.#devices.enqueue(id));
+    this.#releases = new Releases(context, () => this.#devices);
     this.#devices = new Devices({ ...context, bounds, releases: this.#releases, onPlacement: () => {} });
   }
 
@@ -103,14 +107,17 @@ export class OperatorFleet {
     return fleet;
   }
 
-  /** A store that accepts every status, and supports nothing else. */
+  /** A store that accepts every status, returns releases, and supports nothing else. */
   #store(): ResourceStore {
     const replaceStatus = (kind: string, name: string, status: unknown) => {
       const resource = kind === "Device" ? this.view.device(name)?.device : this.view.release(name);
       const metadata = { ...resource?.metadata, resourceVersion: `w${++this.#revision}` };
       return Promise.resolve({ ok: true, resource: { ...resource, metadata, status } });
     };
-    return { replaceStatus } as unknown as ResourceStore;
+    return {
+      replaceStatus,
+      get: (_kind: string, name: string) => Promise.resolve(this.view.release(name)),
+    } as unknown as ResourceStore;
   }
 
   #add(index: number): void {

@@ -16,6 +16,8 @@ import {
   DEVICE_GROUPS_MAX_BYTES,
   RESOURCE_AVERAGE_BYTES,
   RESOURCE_MAX_BYTES,
+  ROLLOUT_DEVICE_BYTES,
+  ROLLOUT_MAX_BYTES,
   STATUS_MAX_BYTES,
   SYSTEM_ATTEMPT_DEVICE_BYTES,
   SYSTEM_ATTEMPT_MAX_BYTES,
@@ -40,6 +42,8 @@ export const BUCKETS = {
   deviceHeartbeat: "device-heartbeat",
   upgradeIntent: "agent-upgrade-intent",
   upgradeStatus: "agent-upgrade-status",
+  /** The canaries and slots of each release; no device may read or write them. */
+  releaseRollout: "release-rollout",
   systemUpgradeIntent: "system-upgrade-intent",
   systemUpgradeStatus: "system-upgrade-status",
   /** Frozen plans of runs; no device may read or write them. */
@@ -98,6 +102,7 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   spec(BUCKETS.deviceHeartbeat, "memory", DEVICE_DOCUMENT_MAX_BYTES),
   spec(BUCKETS.upgradeIntent, "file", ATTEMPT_MAX_BYTES),
   spec(BUCKETS.upgradeStatus, "file", STATUS_MAX_BYTES),
+  spec(BUCKETS.releaseRollout, "file", ROLLOUT_MAX_BYTES, ROLLOUT_DEVICE_BYTES),
   aged(
     spec(BUCKETS.systemUpgradeIntent, "file", SYSTEM_ATTEMPT_MAX_BYTES, SYSTEM_ATTEMPT_DEVICE_BYTES),
     SYSTEM_INTENT_MAX_AGE_S,

@@ -48,3 +48,5 @@ export const HOLD_MAX_S = 90 * 86_400;
 export const HOLD_LOOK_MS = 600_000;
 /** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
 export const HOLD_FILE_MAX_BYTES = 4_096;
+/** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */
+export const WAIT_TIMEOUT_MAX_S = 1_209_600;

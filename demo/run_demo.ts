@@ -10,6 +10,7 @@ import { appearAndUpgrade } from "./chapters/appear.ts";
 import { showLogins } from "./chapters/log_in.ts";
 import { recoverCrash } from "./chapters/recover_crash.ts";
 import { checkNeverRetried, refuseBadReleases } from "./chapters/refuse_bad.ts";
+import { stopAtCanary } from "./chapters/stop_at_canary.ts";
 import { uniteFleet } from "./chapters/unite.ts";
 import { figureLines, runFigures } from "./figures.ts";
 import { keepText } from "./keep_text.ts";
@@ -74,8 +75,9 @@ async function runChapters(story: Story): Promise<void> {
     () => recoverCrash(story),
     async () => {
       await checkNeverRetried(story, failedAttempt, failedAtMs);
-      await uniteFleet(story);
+      await stopAtCanary(story);
     },
+    () => uniteFleet(story),
   ];
   try {
     for (const chapter of chapters) {

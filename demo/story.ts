@@ -78,7 +78,12 @@ export class Story {
    * @param args Arguments after its name
    * @throws {StoryEnded} when it fails
    */
-  async fleetctl(...args: readonly string[]): Promise<void> {
+  fleetctl(...args: readonly string[]): Promise<void> {
+    return this.fleetctlExiting(0, ...args);
+  }
+
+  /** Like {@link fleetctl}, for a command that must exit with this code. */
+  async fleetctlExiting(expected: number, ...args: readonly string[]): Promise<void> {
     const { world, screen, board, signal } = this;
     const command = `fleetctl ${args.join(" ")}`;
     board.hold();
@@ -87,11 +92,11 @@ export class Story {
       command,
       () => world.fleetctl.run(args, { cwd: world.manifests, signal }),
     );
-    if (code !== 0) await throwIfStopping(signal);
+    if (code !== expected) await throwIfStopping(signal);
     screen.output(`${out}${err}`);
     board.release();
-    if (code === 0) return;
-    this.check(expectEqual(`exit code of ${command}`, 0, code));
+    if (code === expected) return;
+    this.check(expectEqual(`exit code of ${command}`, expected, code));
     throw new StoryEnded(`${command} failed`);
   }
 

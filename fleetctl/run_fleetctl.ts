@@ -23,6 +23,7 @@ import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
+import { addWait } from "./commands/wait.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { indentedLines } from "./render/description.ts";
@@ -34,6 +35,7 @@ const COMMANDS = [
   addGet,
   addDescribe,
   addWatch,
+  addWait,
   addExplain,
   addApply,
   addDelete,
@@ -137,7 +139,14 @@ function addConnectionOptions(root: Command): void {
     .option("--creds-file <file>", "log in with this NATS credentials file")
     .option("--ca-file <file>", "also trust these CAs (PEM), and require TLS")
     .option("--config <file>", "read connection settings from this JSON file")
-    .option("--timeout <seconds>", "how long to wait for the server (default: 15)", parseTimeout)
+    .option("--timeout <seconds>", "how long to wait for the server (default: 15)")
+    // Parsed late, because `wait` gives the option a meaning of its own.
+    .hook("preAction", (_, command) => {
+      const { timeout } = root.opts();
+      if (timeout !== undefined && command.name() !== "wait") {
+        root.setOptionValue("timeout", parseTimeout(root, timeout));
+      }
+    })
     .optionsGroup("");
 }
 

@@ -39,6 +39,8 @@ export interface OperatorOptions
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
   readonly clock?: Clock;
+  /** How long work may block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic. */
+  readonly sliceMs?: number;
 }
 
 /** The operator, for the lifetime of one bus. */
@@ -55,7 +57,7 @@ export class Operator {
 
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
-    const { log } = shared;
+    const { log, sliceMs = PACING.sliceMs } = shared;
     const binder = new BucketBinder(bus);
     const time = new BrokerTime(bus, clock);
     const context: OperatorContext = this.#context = {
@@ -67,11 +69,12 @@ export class Operator {
       interner: new Interner(buckets.fleetSize),
       malformed: new MalformedLog(log, buckets.fleetSize, clock),
       clock,
-      inform: (source, handlers) => this.#informers.push(new Informer(source, handlers, { ...PACING, clock, log })),
-      queue: (what, reconcile) => this.#addQueue(what, reconcile),
+      inform: (source, handlers) =>
+        this.#informers.push(new Informer(source, handlers, { ...PACING, sliceMs, clock, log })),
+      queue: (what, reconcile) => this.#addQueue(what, reconcile, sliceMs),
     };
     // Their sources are first listed in this order.
-    const releases = new Releases(context, (id) => this.#devices.enqueue(id), new ReleaseHistory(context));
+    const releases = new Releases(context, () => this.#devices, new ReleaseHistory(context));
     const onPlacement = (id: string) => {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
@@ -145,7 +148,7 @@ export class Operator {
     for (const controller of [this.#devices, this.#deployments, this.#tasks, this.#schedules]) controller.resync();
   }
 
-  #addQueue(what: string, handle: Reconcile): WorkQueue {
+  #addQueue(what: string, handle: Reconcile, sliceMs: number): WorkQueue {
     const { clock, log } = this.#context;
     const onError = (key: string, error: unknown) => {
       const { code, retry } = isFleetError(error) ? error : {};
@@ -158,7 +161,7 @@ export class Operator {
       const fields = { [what]: key, code, error: errorText(error) };
       log.state(`reconcile ${what} ${key}`, "cannot reconcile", fields, "error");
     };
-    const queue = new WorkQueue({ ...PACING, concurrency: RECONCILE_CONCURRENCY, handle, onError, clock });
+    const queue = new WorkQueue({ ...PACING, sliceMs, concurrency: RECONCILE_CONCURRENCY, handle, onError, clock });
     this.#queues.push(queue);
     return queue;
   }

@@ -14,10 +14,10 @@ const PRIORITY = 30;
 
 export async function uniteFleet(story: Story): Promise<void> {
   const { screen, world } = story;
-  screen.heading("4. One good release for all");
+  screen.heading("5. One good release for all");
   screen.say(
     "Earlier failures do not block the next release. This one has the highest priority, so it wins on all five " +
-      "devices even though the bad releases still exist.",
+      "devices even though the bad releases still exist. The canary goes first, and the others follow.",
   );
   const release = await world.publish({ name: NAME, build: { version: VERSION }, priority: PRIORITY });
   await story.fleetctl("apply", "-f", release.file);

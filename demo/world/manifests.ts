@@ -24,13 +24,14 @@ export interface ReleaseText {
  *
  * @param deviceIds Their ids
  * @param group The group
+ * @param isCanary Whether to label them as canaries
  */
-export function devicesManifest(deviceIds: readonly string[], group: string): string {
+export function devicesManifest(deviceIds: readonly string[], group: string, isCanary = false): string {
   return deviceIds.map((id) =>
     `apiVersion: ${API_VERSION}
 kind: Device
 metadata:
-  name: ${id}
+  name: ${id}${isCanary ? '\n  labels: {canary: "true"}' : ""}
 spec:
   groups: [${group}]
 `

@@ -14,7 +14,7 @@ import {
 } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
+import type { HoldReason } from "../../contracts/rollout.ts";
 import {
   type Advice,
   type Cell,
@@ -136,6 +136,7 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   const condition = (type: string) => status.conditions?.find((known) => known.type === type);
   if (condition("Accepted")?.status === "False") return "NotAccepted";
   if (condition("Conflict")?.status === "True") return "Conflict";
+  if (condition("Ready")?.reason === "Placing") return "Waiting";
   if (status.targets === 0) return "NoTargets";
   if (status.current === status.targets) return "Complete";
   if (spec.paused) return "Paused";
@@ -143,6 +144,18 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   if (status.rollout?.rule === "CanariesFirst" && status.rollout.openedAt === undefined) return "Canaries";
   if (status.upgrading > 0) return "Upgrading";
   return pendingCount(status) > 0 ? "Waiting" : "Stuck";
+}
+
+/** For pipelines. `blocked` means that it will not reach every target unless somebody acts. */
+export function releaseProgress(release: AgentRelease): "done" | "blocked" | "unfinished" {
+  if (isOutdated(release)) return "unfinished";
+  const state = releaseState(release);
+  if (state === "Complete") return "done";
+  return state === "Canaries" || state === "Upgrading" || state === "Waiting" ? "unfinished" : "blocked";
+}
+
+function isOutdated({ metadata: { generation }, status }: AgentRelease): boolean {
+  return status === undefined || (status.observedGeneration ?? generation) < generation;
 }
 
 function stateCell(release: ResourceRow<AgentRelease>): Cell {
@@ -184,6 +197,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ...placementFields(spec),
     ["State", stateCell({ ...release, replaced })],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
+    ...rolloutFields(release),
     ["Last error", toned(status?.lastError, "bad")],
   ];
   const counts: Count[] = status === undefined ? [] : [
@@ -206,12 +220,45 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
   };
 }
 
+function rolloutFields({ spec: { maxInFlight, soakSeconds }, status }: AgentRelease): Field[] {
+  const { rule, canaries, canariesPassed } = status?.rollout ?? {};
+  const soak = soakSeconds === undefined ? "two heartbeats" : `${soakSeconds} s`;
+  const texts = {
+    Undecided: "not chosen yet",
+    CanariesFirst: `${canariesPassed} of ${canaries} passed (soak: ${soak})`,
+    AllAtOnce: "none",
+    Unguarded: "none, and no brake: an earlier operator began this rollout",
+  };
+  return [["Canaries", rule && texts[rule]], ["Max in flight", maxInFlight?.toString()]];
+}
+
+/** The short form of a description, for `fleetctl release status`. */
+export function describeProgress(stored: AgentRelease): Description {
+  const { status: _outdated, ...unprocessed } = stored;
+  const release: AgentRelease = isOutdated(stored) ? unprocessed : stored;
+  const { metadata, spec, status } = release;
+  const counts = status &&
+    `${status.current} of ${status.targets} current, ${status.upgrading} upgrading, ${pendingCount(status)} pending`;
+  const fields: Field[] = [
+    ["Name", metadata.name],
+    ["Version", spec.version],
+    ["State", stateCell(release)],
+    ["Devices", status && joined([counts, problemText(status)])],
+    ...rolloutFields(release),
+  ];
+  return {
+    data: { release: stored, state: releaseState(release) },
+    blocks: [{ fields }],
+    advice: releaseAdvice(release),
+  };
+}
+
 export function releaseAdvice(release: AgentRelease): Advice[] {
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
   const advice = [
     ...placementAdvice(release),
-    ...holdAdvice(name, status.rollout?.hold),
+    ...holdAdvice(name, status),
     ...failureAdvice(name, status),
   ];
   if (spec.paused && status.current !== status.targets) {
@@ -224,8 +271,9 @@ export function releaseAdvice(release: AgentRelease): Advice[] {
   return advice;
 }
 
-function holdAdvice(name: string, hold: RolloutHold | undefined): Advice[] {
-  if (hold === undefined) return [];
+function holdAdvice(name: string, { current, rollout, targets }: AgentReleaseStatus): Advice[] {
+  const hold = rollout?.hold;
+  if (hold === undefined || current === targets) return [];
   const look = `find the cause: fleetctl describe device ${hold.device ?? "NAME"}`;
   const retry = `release a fixed version, or try this one again: fleetctl release retry ${name}`;
   const steps: Readonly<Record<string, string[]>> = {

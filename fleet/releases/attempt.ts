@@ -212,7 +212,18 @@ export interface AttemptDecision {
   readonly recheckAtMs: number | null;
 }
 
-/** Decides for one device. */
+/** Why a rollout keeps a device from getting its attempt. */
+export type ClosedGate = Extract<DesiredReason, "WaitingForCanaries" | "ReleaseHeld" | "Queued">;
+
+/** Holds back a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
+export function holdBack(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
+  const withdraw = isUntaken(facts);
+  return decision.write !== null || (decision.reason === "Pending" && withdraw)
+    ? { ...noWrite(gate), withdraw }
+    : decision;
+}
+
+/** Decides for one device, as if its release had no canaries, brake or `maxInFlight`. */
 export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
   const { deferredId, intent, leftAlone, upgrade } = facts;

@@ -73,7 +73,8 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   return isCanary(device) ? "canary" : "other";
 }
 
-function isCanary({ labels }: TargetCandidate): boolean {
+/** Tasks and releases share this rule. */
+export function isCanary({ labels }: Pick<TargetCandidate, "labels">): boolean {
   return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
 }
 

@@ -60,10 +60,11 @@ export function collect(value: string, previous: readonly string[] = []): string
   return [...previous, value];
 }
 
-export function parseTimeout(value: string): number {
+export function parseTimeout(command: Command, value: string): number {
   const seconds = Number(value);
   if (/^\d+$/.test(value) && seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
-  throw new InvalidArgumentError(`Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`);
+  const expected = `Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`;
+  command.error(`option '--timeout <seconds>' argument '${value}' is invalid. ${expected}`);
 }
 
 const UNITS_S: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };

@@ -20,10 +20,12 @@ import { note, withProgress } from "../render/terminal.ts";
 import { addDevicesCommand, type DevicesOptions, targetOf } from "./arguments.ts";
 import { isSelected, notFound, printTargets } from "./listing.ts";
 import { addReleaseHistory } from "./history.ts";
+import { addRolloutCommands } from "./release_rollout.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 
 const HELP = `
 Examples:
+  fleetctl release status agent-1-5
   fleetctl release pause agent-1-5
   fleetctl release resume agent-1-5
   fleetctl release retry agent-1-5 --dry-run  show how many devices would try again
@@ -62,6 +64,7 @@ export function addRelease(root: Command, runner: CommandRunner): void {
         runner.connected(changeReleaseCommand, { ...options, ...targetOf(root, "release", names), change })
       );
   }
+  addRolloutCommands(release, runner);
   addDevicesCommand(release, "AgentRelease", RELEASE_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)
     .action((name: string, options: DevicesOptions) => runner.connected(releaseDevicesCommand, { ...options, name }));
@@ -129,6 +132,9 @@ function resultText(change: ReleaseChange, result: Outcome): string {
 }
 
 function consequences(change: ReleaseChange, { kind, release }: Outcome): string[] {
+  if (change === "resume" && release.status?.rollout?.hold !== undefined) {
+    return [`the release is held, which resume does not change; see: fleetctl release status ${release.metadata.name}`];
+  }
   if (kind === "unchanged" || change === "resume") return [];
   const { metadata: { name }, spec, status: { upgrading = 0, failed = 0, rolledBack = 0 } = {} } = release;
   if (change === "pause") {

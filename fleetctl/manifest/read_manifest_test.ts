@@ -65,7 +65,8 @@ Deno.test("readManifest() names the field, the line, the document and the neares
         document: 2,
         subject: "AgentRelease/agent-1-5",
         message: "spec.x: is not a known field",
-        hint: "known fields: version, artifacts, revision, paused, allowedGroups, targetSelector, priority",
+        hint: "known fields: version, artifacts, revision, paused, allowedGroups, targetSelector, priority, " +
+          "soakSeconds, maxInFlight, acknowledgedHold",
       },
       {
         line: 21,

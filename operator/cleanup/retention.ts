@@ -50,6 +50,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     // However long a device was away, it finds that its attempt was withdrawn.
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
+    { bucket: BUCKETS.releaseRollout },
     { bucket: BUCKETS.deviceInfo },
     { bucket: BUCKETS.deviceHeartbeat },
     // The group source's filter, so that the newest entry that it has seen is the one that stays.

@@ -14,21 +14,28 @@ import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "../.
 import {
   type AttemptContent,
   type AttemptDecision,
+  type AttemptFacts,
   decideAttempt,
   type DesiredReason,
   type DesiredRelease,
+  holdBack,
   type IntentFacts,
   releaseTarget,
   selectRelease,
   type UpgradeFacts,
 } from "../../fleet/releases/attempt.ts";
+import type { Gate } from "../../fleet/releases/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type FailureMemory, nextFailures, withEarlierFailures } from "./failures.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 
 /** A device info, and when the broker received it. */
-export type InfoReport = InfoMembers & { readonly receivedAtMs: number };
+export type InfoReport = InfoMembers & {
+  readonly receivedAtMs: number;
+  /** Differs for each agent process. */
+  readonly process?: number;
+};
 
 /** A heartbeat, and when the broker received it. */
 export interface HeartbeatReport {
@@ -65,6 +72,8 @@ export interface ReleaseFacts {
   readonly releases: Iterable<AgentRelease>;
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
+  /** What a release's rollout allows this device. Default `open`. */
+  readonly gate?: (release: AgentRelease) => Gate;
 }
 
 /** The writes that a device needs. */
@@ -78,6 +87,7 @@ export interface DevicePlan {
   /** Whether to delete an obsolete intent that the device has not picked up. */
   readonly withdraw: boolean;
   readonly releaseName: string | undefined;
+  readonly gate: Gate;
   /** When to plan again without an event, in the broker's time. */
   readonly recheckAtMs: number | null;
 }
@@ -92,7 +102,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const sharedIdSince = nextSharedIdSince(previous?.sharedIdSince, device.spec.confirmedAt, facts.idIsShared, nowMs);
   const holdable = { spec: device.spec, status: { localHold: localHoldOf(facts.info, previous) } };
   const [hold] = activeHolds(holdable, nowMs);
-  const decision = desired === null ? null : decideAttempt({
+  const gate = desired?.kind === "release" ? releases.gate?.(desired.release) ?? "open" : "open";
+  const decision = desired === null ? null : decideAtGate(gate, facts.heartbeat, {
     deviceId: device.metadata.name,
     nowMs,
     info: facts.info,
@@ -141,7 +152,17 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       liveness.recheckAtMs,
       earlier(decision?.recheckAtMs ?? null, hold ? nowMs + holdWaitMs(hold, nowMs) : null),
     ),
+    gate,
   };
+}
+
+/** Null if the attempt must wait for the rollout's rule. That takes a moment, which is not worth a status write. */
+function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
+  const decision = decideAttempt(facts);
+  if (gate === "undecided") return decision.write === null ? decision : null;
+  // A device that defers its attempt gives up its slot but keeps the intent, or it would ask for a slot again.
+  const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
+  return gate === "open" || isDeferring ? decision : holdBack(decision, facts, gate);
 }
 
 /** The earlier of two times, where null means never. */

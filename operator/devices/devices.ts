@@ -3,7 +3,8 @@
  *
  * Guarantees:
  * - Every write is a compare-and-set on what the plan saw, so any number of operators can run.
- * - An attempt is written only after the device, its groups and the release were re-read and found unchanged.
+ * - An attempt is written only after the device, its groups, the release and its rollout were re-read and found
+ *   unchanged.
  * - A failure is stored in the device's status before a new attempt can overwrite the report of that failure.
  *
  * @module
@@ -16,12 +17,16 @@ import { bounded, deviceId } from "../../contracts/formats.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import type { LivenessBounds } from "../../fleet/liveness.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
+import type { DeviceView } from "../../fleet/releases/canaries.ts";
+import { attemptIdOf, gateOf } from "../../fleet/releases/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { isCanary } from "../../fleet/tasks/targets.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
 import type { Releases } from "../releases/releases.ts";
+import type { DeviceAccess } from "../releases/rollouts.ts";
 import type { OperatorContext, Queue } from "../runtime/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -41,7 +46,7 @@ import { isShared } from "./shared_id.ts";
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
-  readonly releases: Pick<Releases, "enqueue" | "matchesStore">;
+  readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
 }
@@ -53,10 +58,12 @@ interface Groups {
 }
 
 /** Reconciles devices, by id. */
-export class Devices {
+export class Devices implements DeviceAccess {
   readonly #context: DevicesContext;
   readonly #queue: Queue;
   readonly #throttle: WriteThrottle;
+  /** Devices whose spec has changed since their last reconcile. */
+  readonly #unseen = new Set<string>();
 
   constructor(context: DevicesContext) {
     const { bucket, clock, fleet, inform, queue, statusWriteIntervalMs, store } = this.#context = context;
@@ -85,6 +92,44 @@ export class Devices {
     for (const id of this.#context.fleet.deviceIds) this.enqueue(id);
   }
 
+  get heartbeatIntervalMs(): number {
+    return this.#context.bounds.heartbeatIntervalMs;
+  }
+
+  get hasSeenAll(): boolean {
+    return this.#unseen.size === 0;
+  }
+
+  view(id: string): DeviceView | undefined {
+    const record = this.#context.fleet.device(id);
+    return record?.device ? this.#view(record.documents, record.device, record.groups) : undefined;
+  }
+
+  async readView(id: string): Promise<DeviceView | undefined> {
+    const { groups, store } = this.#context;
+    const device = await store.get("Device", id);
+    if (device === null) return undefined;
+    const names = await (await groups.read([id])).groupsOf(device);
+    // Heartbeat first: if a new process sent it, the info shows that.
+    const heartbeat = await this.#read(BUCKETS.deviceHeartbeat, id);
+    return this.#view({ [BUCKETS.deviceHeartbeat]: heartbeat, ...await this.#reread(id) }, device, names);
+  }
+
+  #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
+    const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
+    const id = info?.value?.process;
+    return {
+      status: this.#plan(documents, device, { names }, false).status,
+      hasCanaryLabel: isCanary({ labels: device.metadata.labels ?? {} }),
+      process: id === undefined
+        ? undefined
+        : { id, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
+      heartbeatAtMs: beat?.receivedAtMs,
+      deferral: beat?.value?.deferred?.reason,
+      reportRevision: report?.revision,
+    };
+  }
+
   #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
     if (resource === undefined) {
@@ -93,6 +138,7 @@ export class Devices {
     }
     fleet.watchedVersion = resource.metadata.resourceVersion;
     const change = this.#cache(resource);
+    if (change === "spec") this.#unseen.add(id);
     if (change === "spec") this.enqueue(id);
     if (change === "status") this.#queue.addAfter(id, foreignWriteSettleMs);
   }
@@ -116,6 +162,9 @@ export class Devices {
     fleet.putDocument(bucket, id, document);
     malformed.report(bucket, id, document.problem);
     const sharedIdChanged = document.beat !== undefined && fleet.putBeat(id, document.beat);
+    // The brake must not wait for this device's turn in the queue.
+    const release = record?.device?.status?.desiredRelease;
+    if (bucket === BUCKETS.upgradeStatus && release !== undefined) this.#context.releases.enqueue(release);
     // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
     if (sharedIdChanged || !isRoutine) this.enqueue(id);
@@ -135,11 +184,16 @@ export class Devices {
   async reconcile(id: string): Promise<number | null> {
     const { fleet, time } = this.#context;
     const record = fleet.device(id);
+    if (!record?.device) this.#unseen.delete(id);
     if (record === undefined || record.deviceProblem !== null) return null;
     let device = record.device ?? await this.#create(record);
     if (device === null) return null;
     const groups = await this.#groups(device);
+    this.#unseen.delete(id);
     let plan = this.#plan(record.documents, device, groups);
+    // A rollout waits for its first target, and for devices that want a slot.
+    const isWaiting = plan.gate === "undecided" || plan.status.desiredReason === "Queued";
+    if (isWaiting && plan.releaseName !== undefined) this.#context.releases.enqueue(plan.releaseName);
     if (plan.attempt !== null || plan.withdraw) {
       const first = plan.statusFirst ? await this.#writeStatus(device, plan.status) : {};
       if (first.retryMs !== undefined) return first.retryMs;
@@ -178,8 +232,8 @@ export class Devices {
     }
   }
 
-  #plan(documents: DeviceRecord["documents"], device: Device, groups: Groups): DevicePlan {
-    const { bounds, fleet, time } = this.#context;
+  #plan(documents: DeviceRecord["documents"], device: Device, groups: Groups, isGated = true): DevicePlan {
+    const { bounds, fleet, releases, time } = this.#context;
     const heartbeat = documents[BUCKETS.deviceHeartbeat];
     const intent = documents[BUCKETS.upgradeIntent];
     const facts: DeviceFacts = {
@@ -199,7 +253,11 @@ export class Devices {
       groups: groups.names,
       groupsProblem: groups.error === undefined ? undefined : bounded(errorText(groups.error)),
     };
-    return planDevice(facts, { releases: fleet.releases, unreadable: fleet.unreadableReleases }, bounds);
+    return planDevice(facts, {
+      releases: fleet.releases,
+      unreadable: fleet.unreadableReleases,
+      gate: (release) => isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name) : "open",
+    }, bounds);
   }
 
   /**
@@ -210,32 +268,42 @@ export class Devices {
    * @returns false if the device must be reconciled again first
    */
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
-    const documents = await this.#reread(record);
-    const { attempt, releaseName, statusFirst, withdraw } = this.#plan(documents, device, groups);
+    const { fleet, releases } = this.#context;
+    const [documents, isAuthorized] = await Promise.all([
+      this.#reread(record.id).then((fresh) => ({ ...record.documents, ...fresh })),
+      deviceMatchesStore(this.#context, record.id, device, groups.names),
+    ]);
+    const { attempt, gate, releaseName = "", status, statusFirst, withdraw } = this.#plan(documents, device, groups);
     const revision = documents[BUCKETS.upgradeIntent]?.revision ?? null;
-    if (withdraw && revision !== null) return await this.#withdraw(record.id, revision);
-    if (attempt === null || releaseName === undefined) return true;
+    const release = fleet.release(releaseName);
+    if (withdraw && revision !== null) {
+      // Another operator may have just opened the gate.
+      if (release && status.desiredReason === gate && !await releases.matchesStore(release, true)) return false;
+      return await this.#withdraw(record.id, revision);
+    }
+    if (attempt === null || release === undefined) return true;
     // The device has just reported a failure, which must be stored before it is overwritten.
     if (statusFirst && !statusObserved) return false;
-    if (!await deviceMatchesStore(this.#context, record.id, device, groups.names)) return false;
-    if (!await this.#context.releases.matchesStore(releaseName)) return false;
-    return await this.#writeAttempt(attempt, revision, releaseName);
+    if (!isAuthorized || !await releases.matchesStore(release, false)) return false;
+    const attemptId = attemptIdOf(release, attempt, status.upgrade?.attemptId);
+    return await this.#writeAttempt(attemptId, attempt, revision, releaseName);
   }
 
   /** The result is not cached: the cache must receive documents in the order of their watch. */
-  async #reread(record: DeviceRecord): Promise<DeviceRecord["documents"]> {
+  async #reread(id: string): Promise<Omit<DeviceRecord["documents"], typeof BUCKETS.deviceHeartbeat>> {
+    // Status first: a device writes its info before any status that depends on it.
+    const status = await this.#read(BUCKETS.upgradeStatus, id);
+    const [info, intent] = await Promise.all([
+      this.#read(BUCKETS.deviceInfo, id),
+      this.#read(BUCKETS.upgradeIntent, id),
+    ]);
+    return { [BUCKETS.upgradeStatus]: status, [BUCKETS.deviceInfo]: info, [BUCKETS.upgradeIntent]: intent };
+  }
+
+  async #read<B extends DeviceBucket>(name: B, id: string): Promise<HeldDocument<B> | null> {
     const { bucket, interner } = this.#context;
-    const read = async <B extends DeviceBucket>(name: B): Promise<HeldDocument<B> | null> => {
-      const entry = await (await bucket(name)).get(deviceKey(record.id));
-      return entry === null ? null : holdDocument(name, entry, interner);
-    };
-    const fresh = {
-      // Status first: a device writes its info before any status that depends on it.
-      [BUCKETS.upgradeStatus]: await read(BUCKETS.upgradeStatus),
-      [BUCKETS.deviceInfo]: await read(BUCKETS.deviceInfo),
-      [BUCKETS.upgradeIntent]: await read(BUCKETS.upgradeIntent),
-    };
-    return { ...record.documents, ...fresh };
+    const entry = await (await bucket(name)).get(deviceKey(id));
+    return entry === null ? null : holdDocument(name, entry, interner);
   }
 
   async #withdraw(id: string, revision: number): Promise<boolean> {
@@ -247,10 +315,14 @@ export class Devices {
     return true;
   }
 
-  async #writeAttempt(content: AttemptContent, revision: number | null, release: string): Promise<boolean> {
+  async #writeAttempt(
+    attemptId: string,
+    content: AttemptContent,
+    revision: number | null,
+    release: string,
+  ): Promise<boolean> {
     const { bucket, fleet, log, time } = this.#context;
     const { artifact, deviceId: id, releaseIdentity, releaseRevision, targetVersion } = content;
-    const attemptId = crypto.randomUUID();
     const bytes = documentBytes({ schema: AGENT_UPGRADE_SCHEMA, attemptId, ...content } satisfies AgentUpgradeAttempt);
     const result = await compareAndSet(await bucket(BUCKETS.upgradeIntent), deviceKey(id), bytes, revision);
     if (!result.ok) return wasObserved(result);
@@ -284,6 +356,8 @@ export class Devices {
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
+    const { desiredReason, desiredRelease } = device.status ?? {};
+    if (desiredReason === "Queued" && desiredRelease !== undefined) releases.enqueue(desiredRelease);
     return change;
   }
 

@@ -16,7 +16,7 @@ class World extends FakeOperatorContext {
 
   constructor() {
     super();
-    const releases = new Releases(this.context, (id) => devices.enqueue(id));
+    const releases = new Releases(this.context, () => devices);
     const devices: Devices = new Devices({ ...this.context, bounds: DEFAULT_BOUNDS, releases, onPlacement: () => {} });
   }
 
@@ -63,7 +63,7 @@ Deno.test("a release enqueues the devices in its groups, before and after a chan
   world.release("r", { name: "r", allowedGroups: ["core"] }, 2);
   assertEquals(world.enqueued().sort(), ["device d1", "device d2", "device d3", "release r"]);
   world.storeEvent("AgentRelease", { kind: "delete", name: "r" });
-  assertEquals(world.enqueued().sort(), ["device d2", "device d3"]);
+  assertEquals(world.enqueued().sort(), ["device d2", "device d3", "release r"]);
 });
 
 Deno.test("one event enqueues one key, however many devices there are", () => {
@@ -169,7 +169,7 @@ Deno.test("a store that was watched again reports what is gone", () => {
   world.storeEvent("Device", { kind: "current" });
   world.storeEvent("AgentRelease", { kind: "current" });
   assertEquals([world.cache.device("d1"), world.cache.release("r")], [undefined, undefined]);
-  assertEquals(world.enqueued(), ["device d1", "device d2"]);
+  assertEquals(world.enqueued(), ["device d1", "release r", "device d2"]);
   assertEquals(world.cache.isDeleted("d1"), false);
 });
 
@@ -182,7 +182,7 @@ Deno.test("an unreadable release enqueues its devices, and those that it held wh
   world.storeEvent("AgentRelease", { kind: "malformed", name: "r", problem: "not JSON" });
   assertEquals([world.enqueued(), [...world.cache.unreadableReleases]], [["device d1"], ["r"]]);
   world.storeEvent("AgentRelease", { kind: "delete", name: "r" });
-  assertEquals([world.enqueued(), [...world.cache.unreadableReleases]], [["device d2"], []]);
+  assertEquals([world.enqueued(), [...world.cache.unreadableReleases]], [["release r", "device d2"], []]);
 });
 
 Deno.test("keys that are no device ids are counted and lead to nothing", () => {

@@ -4,6 +4,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
+import { currentRollout } from "../../fleet/releases/rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
@@ -43,7 +44,12 @@ class World {
       bucket: async (name) => this.#listed(await bus.bucket(name)),
       clock: this.clock,
     });
-    this.options = { ...context, bounds: BOUNDS, releases: new Releases(context, () => {}), onPlacement: () => {} };
+    this.options = {
+      ...context,
+      bounds: BOUNDS,
+      releases: new Releases(context, () => this.reconciler),
+      onPlacement: () => {},
+    };
     this.reconciler = new Devices(this.options);
   }
 
@@ -54,6 +60,7 @@ class World {
   }
 
   #listed(bucket: KvBucket): KvBucket {
+    if (bucket.name === BUCKETS.releaseRollout) return bucket;
     const isIntent = bucket.name === BUCKETS.upgradeIntent;
     const listed = <T>(name: string, work: () => Promise<T>): Promise<T> => {
       this.order.push(name);
@@ -79,7 +86,7 @@ class World {
     return device;
   }
 
-  /** Stores a release, and caches it. */
+  /** Stores and caches a release whose rollout is open. */
   async release({ metadata: { name }, spec }: AgentRelease): Promise<void> {
     const input = { name, labels: {}, spec };
     const present = await this.store.get("AgentRelease", name);
@@ -88,6 +95,10 @@ class World {
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
     this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
+    const rollout = currentRollout(written.resource, undefined, this.clock.nowMs());
+    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt });
+    await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
+    await this.options.releases.rollouts.step(written.resource);
   }
 
   /** Brings the cache up to date, as the watches do. */

@@ -12,13 +12,14 @@ import { defined } from "../../contracts/defined.ts";
 import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { IntentFacts } from "../../fleet/releases/attempt.ts";
+import { type IntentFacts, selectRelease } from "../../fleet/releases/attempt.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import { RolloutIndex } from "../releases/rollout_index.ts";
 import { Deletions } from "../runtime/deletions.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 import type { HeartbeatReport, InfoReport, UpgradeStatusReport } from "./device_plan.ts";
@@ -79,6 +80,7 @@ export class FleetCache {
   watchedVersion: string | null = null;
   readonly deletions: Deletions;
   readonly counts = new ReleaseCounts();
+  readonly rollouts = new RolloutIndex();
   readonly fleetCounts = new FleetCounts();
 
   constructor(clock?: Clock) {
@@ -127,7 +129,9 @@ export class FleetCache {
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);
+    this.#index(record, false);
     record.device = device;
+    this.#index(record, true);
     record.deviceProblem = null;
     return { change, releases: change === "none" ? [] : this.counts.set(record.id, device.status) };
   }
@@ -141,6 +145,7 @@ export class FleetCache {
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#record(id);
     this.fleetCounts.replace(record.device, null);
+    this.#index(record, false);
     record.device = null;
     record.deviceProblem = problem;
     if (problem !== null) {
@@ -156,8 +161,10 @@ export class FleetCache {
   /** Null removes the document. */
   putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
     const record = this.#record(id);
+    if (bucket === BUCKETS.upgradeStatus) this.#index(record, false);
     // TypeScript cannot correlate the bucket's name with its document type through the type parameter.
     (record.documents as Record<DeviceBucket, unknown>)[bucket] = document;
+    if (bucket === BUCKETS.upgradeStatus) this.#index(record, true);
     if (document === null) this.#forgetIfEmpty(record);
   }
 
@@ -202,6 +209,18 @@ export class FleetCache {
     return ids;
   }
 
+  /** The devices on which a release wins, whatever their status says so far. One in two of its groups comes twice. */
+  *targetsOf({ metadata, spec }: AgentRelease): Generator<Device> {
+    for (const group of spec.allowedGroups) {
+      for (const id of this.#byGroup.get(group) ?? []) {
+        const { device, groups } = this.#record(id);
+        if (device === null || groups === null) continue;
+        const desired = selectRelease(this.releases, { groups, labels: device.metadata.labels ?? {} });
+        if (desired.kind === "release" && desired.release.metadata.name === metadata.name) yield device;
+      }
+    }
+  }
+
   /** Scans the whole fleet. */
   idsWhere(matches: (record: DeviceRecord) => boolean): Set<string> {
     return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
@@ -210,6 +229,10 @@ export class FleetCache {
   /** Includes unreadable releases. */
   releaseNames(): Set<string> {
     return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
+  }
+
+  #index({ device, documents }: DeviceRecord, isPresent: boolean): void {
+    this.rollouts.set(device, documents[BUCKETS.upgradeStatus]?.value, isPresent);
   }
 
   #record(id: string): DeviceRecord {
@@ -305,6 +328,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       binarySha256: info.binarySha256 && interner.text(info.binarySha256),
       blocked: info.blocked,
       hold: info.hold,
+      process: bootNumber(info.bootId + info.startedAt) >>> 2,
       receivedAtMs: entry.receivedAtMs,
     });
     return { value };

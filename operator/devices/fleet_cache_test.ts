@@ -49,7 +49,8 @@ const STATUS = {
 Deno.test("a device info is kept with its receipt, and equal parts of two devices are one in memory", () => {
   const { value } = hold(BUCKETS.deviceInfo, INFO);
   const { schema: _schema, deviceId: _id, bootId: _boot, startedAt: _start, updatedAt: _update, ...rest } = INFO;
-  assertEquals<unknown>(value, { ...rest, receivedAtMs: 9 });
+  assertEquals<unknown>(value, { ...rest, receivedAtMs: 9, process: value?.process });
+  assert(hold(BUCKETS.deviceInfo, { ...INFO, bootId: "another" }).value?.process !== value?.process);
   const other = hold(BUCKETS.deviceInfo, { ...INFO, deviceId: "d2" }, "d2").value;
   assert(value !== null && value.os === other?.os && value.updater === other.updater);
 });

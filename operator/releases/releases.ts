@@ -1,6 +1,6 @@
 /**
- * The release controller: watches releases, enqueues the devices that a change affects, and writes each release's
- * status. Attempts are written per device, by the device controller.
+ * The release controller: watches releases, enqueues the devices that a change affects, advances each rollout and
+ * writes the status. Attempts are written per device, by the device controller.
  *
  * @module
  */
@@ -8,29 +8,34 @@ import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../c
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { RELEASE_REREAD_MS } from "../../contracts/limits.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
-import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
+import { type TargetCounts, targetState } from "../../fleet/releases/release_counts.ts";
+import { rolloutSummary } from "../../fleet/releases/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { earlier } from "../devices/device_plan.ts";
 import { isSameSpec } from "../devices/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../runtime/context.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 import { StatusWriter } from "../runtime/status_write.ts";
 import type { ReleaseHistory } from "./history.ts";
+import { type DeviceAccess, Rollouts } from "./rollouts.ts";
 
 /** Reconciles releases, by name. */
 export class Releases {
+  readonly rollouts: Rollouts;
   readonly #context: OperatorContext;
-  readonly #enqueueDevice: (id: string) => void;
   readonly #history: ReleaseHistory | undefined;
+  readonly #devices: () => DeviceAccess;
   readonly #queue: Queue;
   readonly #status: StatusWriter<"AgentRelease">;
   readonly #stored: RecentReads<AgentRelease | null>;
 
-  constructor(context: OperatorContext, enqueueDevice: (id: string) => void, history?: ReleaseHistory) {
+  constructor(context: OperatorContext, devices: () => DeviceAccess, history?: ReleaseHistory) {
     const { clock, fleet, inform, queue, store } = this.#context = context;
-    this.#enqueueDevice = enqueueDevice;
     this.#history = history;
+    this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
     this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
     this.#stored = new RecentReads((name) => store.get("AgentRelease", name), RELEASE_REREAD_MS, clock);
@@ -39,6 +44,7 @@ export class Releases {
       onPut: (entry) => this.#onChange(entry.key, entry),
       onDelete: (name) => this.#onChange(name, {}),
     });
+    this.rollouts = new Rollouts(context, devices, (name) => this.#queue.add(name));
   }
 
   enqueue(name: string): void {
@@ -46,17 +52,35 @@ export class Releases {
     this.#history?.onCounts(name);
   }
 
-  /** Checks the cached spec against the store, so that a lagging watch starts no attempt of a paused or deleted release. */
-  async matchesStore(name: string): Promise<boolean> {
-    const stored = await this.#stored.get(name);
-    return isSameSpec(this.#context.fleet.release(name) ?? null, stored);
+  /**
+   * Checks the spec and the rollout that a plan has just used, so that a lagging watch starts no attempt of a release
+   * that is paused, held or deleted. See {@link Rollouts.matchesBucket}.
+   */
+  async matchesStore(release: AgentRelease, isStrict: boolean): Promise<boolean> {
+    const { name } = release.metadata;
+    const rollout = this.rollouts.of(release);
+    return isSameSpec(release, await this.#stored.get(name)) && await this.rollouts.matchesBucket(name, isStrict) &&
+      rollout === this.rollouts.of(release);
   }
 
   /** See {@link Reconcile}. */
   async reconcile(name: string): Promise<number | null> {
-    const { fleet, time } = this.#context;
+    const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release === undefined) return null;
+    if (release !== undefined) return earlier(await this.rollouts.step(release), await this.#writeStatus(name));
+    if (!fleet.unreadableReleases.has(name)) await this.rollouts.remove(name);
+    return null;
+  }
+
+  async #writeStatus(name: string): Promise<number | null> {
+    const { fleet, statusWriteIntervalMs, time } = this.#context;
+    const release = fleet.release(name);
+    const rollout = release && this.rollouts.of(release);
+    // A status without a rollout would pass for that of an older operator, whose releases have no canaries.
+    if (release === undefined || rollout === undefined || !this.rollouts.hasProcessed(release)) return null;
+    const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
+    if (waitMs > 0) return waitMs;
+    const isPlacing = this.#isPlacing(release);
     const status = nextReleaseStatus(release.status, {
       nowMs: time.nowMs(),
       generation: release.metadata.generation,
@@ -64,8 +88,35 @@ export class Releases {
       counts: fleet.counts.countsOf(name),
       ties: fleet.counts.tiesOf(name),
       latestError: fleet.counts.latestErrorOf(name),
+      rollout: rolloutSummary(rollout),
+      isPlacing,
     });
-    return await this.#status.write(release, status);
+    const retryMs = await this.#status.write(release, status);
+    if (!isPlacing) return retryMs;
+    // Spaces out the scans even if the status stays the same.
+    this.#status.throttle.mark(release.metadata.uid);
+    return statusWriteIntervalMs;
+  }
+
+  /**
+   * Whether the counts say that nothing is left to do only because devices have not been reconciled for this spec. A
+   * pipeline would take the result of the previous version for that of the new one.
+   */
+  #isPlacing(release: AgentRelease): boolean {
+    const { fleet } = this.#context;
+    const { metadata: { generation, name }, spec, status } = release;
+    const { pending, targets, upgrading } = fleet.counts.countsOf(name);
+    if (pending + upgrading > 0) return false;
+    const progress = status?.conditions?.find(({ type }) => type === "Progressing");
+    const isRecounted = status?.observedGeneration === generation && status.targets === targets;
+    if (isRecounted && progress?.status === "False") return false;
+    // Just after a start, devices have not been looked at yet.
+    if (!this.#devices().hasSeenAll) return true;
+    return fleet.targetsOf(release).some(({ metadata, status: stored }) => {
+      if (stored?.desiredRelease !== name) return true;
+      if (stored.desiredReason === "UpToDate") return stored.agentVersion !== spec.version;
+      return targetState(this.#devices().view(metadata.name)?.status ?? stored) !== targetState(stored);
+    });
   }
 
   #onChange(name: string, { resource, problem }: Partial<StoreEntry<"AgentRelease">>): void {
@@ -76,6 +127,7 @@ export class Releases {
     if (resource === undefined) {
       malformed.report(BUCKETS.resources, name, problem);
       fleet.dropRelease(name, problem !== undefined);
+      if (problem === undefined) this.#queue.add(name);
     } else {
       const change = fleet.putRelease(resource);
       if (change === "status") this.#queue.addAfter(name, foreignWriteSettleMs);
@@ -84,10 +136,12 @@ export class Releases {
       this.enqueue(name);
     }
     const groups = [...before?.spec.allowedGroups ?? [], ...resource?.spec.allowedGroups ?? []];
-    for (const id of fleet.devicesIn(groups)) this.#enqueueDevice(id);
+    for (const id of fleet.devicesIn(groups)) this.#devices().enqueue(id);
     if (wasUnreadable && problem === undefined) {
       // Its former groups are unknown, so search the fleet for the devices that were waiting for it.
-      for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) this.#enqueueDevice(id);
+      for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) {
+        this.#devices().enqueue(id);
+      }
     }
   }
 }
@@ -101,6 +155,9 @@ export interface ReleaseStatusFacts {
   /** Devices for which the release is tied with another of the same priority. */
   readonly ties: number;
   readonly latestError: LatestError | null;
+  readonly rollout?: RolloutStatus;
+  /** The counts are still those of an earlier spec. */
+  readonly isPlacing?: boolean;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -119,16 +176,27 @@ export function nextReleaseStatus(
     lost: counts.lost,
     ineligible: counts.ineligible,
     ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
+    ...(facts.rollout === undefined ? {} : { rollout: facts.rollout }),
     conditions: nextConditions(previous?.conditions, releaseConditions(facts), facts.nowMs, facts.generation),
     observedGeneration: facts.generation,
   };
 }
 
 function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
-  return [acceptedCondition(facts.spec, "release"), ready(facts), progressing(facts), degraded(facts), conflict(facts)];
+  return [
+    acceptedCondition(facts.spec, "release"),
+    ready(facts),
+    progressing(facts),
+    degraded(facts),
+    conflict(facts),
+    held(facts),
+  ];
 }
 
-function ready({ spec, counts }: ReleaseStatusFacts): ConditionInput {
+const PLACING = { reason: "Placing", message: "the operator is still applying this spec to its targets" } as const;
+
+function ready({ spec, counts, isPlacing }: ReleaseStatusFacts): ConditionInput {
+  if (isPlacing) return { type: "Ready", status: "False", ...PLACING };
   const done = counts.targets > 0 && counts.current === counts.targets;
   const reason = counts.targets === 0 ? "NoTargets" : done ? "AllCurrent" : "NotAllCurrent";
   const message = counts.targets === 0
@@ -137,13 +205,23 @@ function ready({ spec, counts }: ReleaseStatusFacts): ConditionInput {
   return { type: "Ready", status: done ? "True" : "False", reason, message };
 }
 
-function progressing({ spec, counts }: ReleaseStatusFacts): ConditionInput {
+function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
+  if (isPlacing) return { type: "Progressing", status: "True", ...PLACING };
   const { upgrading, pending } = counts;
   const message = `${upgrading} upgrading, ${pending} waiting`;
   if (upgrading > 0) return { type: "Progressing", status: "True", reason: "Upgrading", message };
   if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
+  if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };
   if (pending > 0) return { type: "Progressing", status: "True", reason: "Waiting", message };
   return { type: "Progressing", status: "False", reason: "NothingLeft", message };
+}
+
+function held({ counts, rollout }: ReleaseStatusFacts): ConditionInput {
+  // A release that is everywhere, or has been superseded, holds nothing back and should raise no alert.
+  if (rollout?.hold === undefined || counts.current === counts.targets) {
+    return { type: "Held", status: "False", reason: "NotHeld", message: "no canary or brake holds the release" };
+  }
+  return { type: "Held", status: "True", reason: rollout.hold.reason as HoldReason, message: rollout.hold.message };
 }
 
 function degraded({ counts }: ReleaseStatusFacts): ConditionInput {

@@ -31,6 +31,7 @@ Deno.test("a release that is done", () => {
     "Progressing=False NothingLeft: 0 upgrading, 0 waiting",
     "Degraded=False NoFailures: no target has failed",
     "Conflict=False NoConflict: no release competes with it",
+    "Held=False NotHeld: no canary or brake holds the release",
   ]);
 });
 

@@ -128,6 +128,9 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       const { schema: _schema, attemptId: _attemptId, ...attempt } = document;
       return { write: "writeAttempt", name, overRevision, attempt };
     }
+    case BUCKETS.releaseRollout:
+      // The release's status shows the same.
+      return null;
     case BUCKETS.desiredState:
       return name.endsWith(`.${GENERATION_TOKEN}`)
         ? { write: "putGeneration", name, entries: document.entries }

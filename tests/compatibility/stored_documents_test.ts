@@ -13,6 +13,7 @@ import {
 } from "../../contracts/fleet_deployment.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { rolloutRecord } from "../../contracts/rollout.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest } from "../../contracts/task_run.ts";
 import { decodeDocument } from "../../fleet/stores/resource_document.ts";
@@ -38,6 +39,7 @@ const DECODERS: Readonly<
   "system-upgrade-intent": () => systemUpgradeAttempt,
   "system-upgrade-status": () => systemUpgradeStatus,
   "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
+  "release-rollout": () => rolloutRecord,
   "task-history": () => taskHistoryRecord,
   "device-groups": () => deviceGroups,
 };

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import type { AgentRelease } from "../../../contracts/agent_release.ts";
 import { sameContainers } from "../../../contracts/container_content.ts";
 import { defined } from "../../../contracts/defined.ts";
 import type { Device, DeviceStatus } from "../../../contracts/device_resource.ts";
@@ -11,6 +12,7 @@ import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../..
 import { place } from "../../../contracts/placement.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import { grantedGroups, whyLeftAlone } from "../../../fleet/holds.ts";
+import type { RolloutStatus } from "../../../contracts/rollout.ts";
 import {
   type AttemptDecision,
   decideAttempt,
@@ -18,7 +20,10 @@ import {
   type InfoFacts,
   selectRelease,
 } from "../../../fleet/releases/attempt.ts";
+import { isAvailable } from "../../../fleet/releases/canaries.ts";
+import { rolloutIdentity } from "../../../fleet/releases/rollout.ts";
 import type { ResourceOf } from "../../../fleet/stores/port.ts";
+import { isCanary } from "../../../fleet/tasks/targets.ts";
 import { byName } from "../listing.ts";
 
 /** Resources of any kind. */
@@ -56,6 +61,11 @@ export interface ReleaseImpact extends TargetChanges {
   others: Partial<Record<DesiredReason, number>>;
   /** Devices on which another release has the same priority. */
   tied: number;
+  /** Targets that are labeled as canaries, and those among them that can start now. */
+  canaries: number;
+  canariesOnline: number;
+  /** The rollout that the change would continue. Absent if it starts one, and canaries are chosen. */
+  rollout?: RolloutStatus;
 }
 
 export interface DeploymentImpact extends TargetChanges {
@@ -85,8 +95,20 @@ export function fleetImpact(
   nowMs = Date.now(),
 ): FleetImpact {
   const namesOf = (kind: ResourceKind) => itemized.filter((item) => item.kind === kind).map(({ name }) => name);
+  const changedReleases = byName(ofKind(after, "AgentRelease"));
   const releases = namesOf("AgentRelease").map((release): ReleaseImpact => (
-    { release, targets: 0, wouldUpgrade: 0, others: {}, gained: 0, lost: 0, tied: 0 }
+    defined({
+      release,
+      targets: 0,
+      wouldUpgrade: 0,
+      others: {},
+      gained: 0,
+      lost: 0,
+      tied: 0,
+      canaries: 0,
+      canariesOnline: 0,
+      rollout: continuedRollout(changedReleases.get(release)),
+    })
   ));
   const deployments = namesOf("FleetDeployment").map((deployment): DeploymentImpact => (
     { deployment, targets: 0, gained: 0, lost: 0, changed: 0, podmanDisabled: 0, agentTooOld: 0 }
@@ -112,6 +134,13 @@ export function fleetImpact(
     });
   }
   return { groupsFrom: GROUPS_FROM, releases, deployments, devices, newAttempts, workloadsChanged };
+}
+
+function continuedRollout(release: AgentRelease | undefined): RolloutStatus | undefined {
+  const rollout = release?.status?.rollout;
+  return release && rollout?.identity === rolloutIdentity(release.spec) && rollout.rule !== "Undecided"
+    ? rollout
+    : undefined;
 }
 
 /** What the operator would decide for one device. */
@@ -205,7 +234,7 @@ function compareDeployments(before: Outlook["deployments"], after: Outlook["depl
   };
 }
 
-function countForRelease(impact: ReleaseImpact, { was, will }: DeviceChange): void {
+function countForRelease(impact: ReleaseImpact, { device, was, will }: DeviceChange): void {
   const wasTarget = was?.release === impact.release;
   if (will.desired.kind === "tie" && will.desired.names.includes(impact.release)) impact.tied++;
   if (will.release !== impact.release) {
@@ -214,6 +243,10 @@ function countForRelease(impact: ReleaseImpact, { was, will }: DeviceChange): vo
   }
   impact.targets++;
   if (!wasTarget) impact.gained++;
+  if (isCanary({ labels: device.metadata.labels ?? {} })) {
+    impact.canaries++;
+    if (isAvailable(device.status && { ...device.status, desiredReason: will.reason })) impact.canariesOnline++;
+  }
   if (will.upgradeTo !== undefined) impact.wouldUpgrade++;
   else impact.others[will.reason] = (impact.others[will.reason] ?? 0) + 1;
 }

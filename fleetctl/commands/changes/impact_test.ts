@@ -57,6 +57,8 @@ Deno.test("previewApply() counts what a new release would do, by the operator's 
     targets: 8,
     wouldUpgrade: 2,
     others: { UpToDate: 1, NoArtifact: 1, UpdaterTooOld: 1, Failed: 1, Quarantined: 1, NoDeviceInfo: 1 },
+    canaries: 0,
+    canariesOnline: 0,
     gained: 8,
     lost: 0,
     tied: 0,

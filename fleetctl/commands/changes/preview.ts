@@ -4,7 +4,7 @@
  * @module
  */
 import { bounded } from "../../../contracts/formats.ts";
-import { FIELD_CHANGE_MAX_CHARS } from "../../../contracts/limits.ts";
+import { FIELD_CHANGE_MAX_CHARS, ROLLOUT_CANARIES_MAX } from "../../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
 import { counted, joined } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
@@ -74,7 +74,7 @@ export function renderPreview(
 ): string {
   const effects = new Map<string, string>();
   const add = (kind: ResourceKind, name: string, text: string) => effects.set(qualifiedName(kind, name), text);
-  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one)));
+  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one, paint)));
   for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentedLines(deploymentLines(one)));
   for (const one of impact.devices) add("Device", one.device, indentedLines(deviceLines(one)));
   for (const one of tasks) add("TaskRun", one.task, renderTaskPreview(one, paint));
@@ -107,10 +107,25 @@ function changeLine(change: FieldChange, paint: Paint): string {
   return paint(bounded(printable(fieldChangeText(change)), FIELD_CHANGE_MAX_CHARS), tone);
 }
 
-function* releaseLines({ targets, wouldUpgrade, others, gained, lost, tied }: ReleaseImpact): Iterable<string> {
+function canariesLine({ canaries, canariesOnline, rollout }: ReleaseImpact, paint: Paint): string {
+  if (rollout?.hold !== undefined) return paint(`HELD: ${printable(rollout.hold.message)}`, "bad");
+  if (rollout?.openedAt !== undefined) return paint("NO CANARIES: this rollout is already open to every target", "bad");
+  if (rollout !== undefined) return `canaries: ${rollout.canariesPassed} of ${rollout.canaries} have passed`;
+  if (canaries === 0) return paint("NO CANARIES: no target is labeled canary=true, so all may upgrade at once", "bad");
+  if (canariesOnline === 0) return paint("NO CANARY IS ONLINE: the release would be held until one is", "bad");
+  const chosen = Math.min(canariesOnline, ROLLOUT_CANARIES_MAX);
+  return paint(
+    `canaries: ${chosen} of ${canaries} would go first, and the other targets once they have passed`,
+    "good",
+  );
+}
+
+function* releaseLines(impact: ReleaseImpact, paint: Paint): Iterable<string> {
+  const { targets, wouldUpgrade, others, gained, lost, tied } = impact;
   const reasons = Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`);
   const rest = reasons.length === 0 ? "" : `; would not: ${reasons.join(", ")}`;
   yield `targets ${counted(targets, "device")}: ${wouldUpgrade} would upgrade${rest}`;
+  if (wouldUpgrade > 0) yield canariesLine(impact, paint);
   if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
   if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
   if (tied > 0) yield `${counted(tied, "device")} would also match a release of the same priority, and install neither`;

@@ -39,7 +39,7 @@ Deno.test("renderPreview() shows gained, lost, tied and unaffected devices", () 
   const release = { release: "r", targets: 1, wouldUpgrade: 0, others: { Paused: 1 }, gained: 1, lost: 2, tied: 3 };
   const result = { kind: "AgentRelease", name: "r", action: "unchanged", changes: [], warnings: [] } as const;
   assertEquals(
-    renderPreview([result], { ...NO_IMPACT, releases: [release] }, plainPaint),
+    renderPreview([result], { ...NO_IMPACT, releases: [{ ...release, canaries: 0, canariesOnline: 0 }] }, plainPaint),
     [
       "agentrelease/r unchanged (dry run)",
       "  targets 1 device: 0 would upgrade; would not: 1 Paused",

@@ -22,6 +22,7 @@ const ENDS = [
   "device-2, journal phase after the kill: activating",
   `device-2, recovery after the kill: ${ROLLED_BACK} (Interrupted, environment); 1.1.0 is running`,
   `device-2, 1.3.0 again: ${COMPLETES}; 1.3.0 is running`,
+  "devices that were sent 1.4.0: device-1",
   ...IDS.map((id) => `${id}, 2.0.0: ${COMPLETES}; 2.0.0 is running`),
   "final state: 5 x agent 2.0.0, UpToDate, Online",
 ];

@@ -36,6 +36,8 @@ fleetctlTest("previews exactly what the operator then does, and lists who is beh
       targets: 6,
       wouldUpgrade: 3,
       others: { NoArtifact: 1, UpToDate: 1, UpdaterTooOld: 1 },
+      canaries: 0,
+      canariesOnline: 0,
       gained: 6,
       lost: 0,
       tied: 0,

@@ -62,8 +62,9 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
           const { write, name, attempt } = JSON.parse(line);
           return `${write} ${name} ${attempt?.targetVersion ?? ""}`.trim();
         });
-      await waitUntil("four writes", () => writes().length >= 4);
-      assertEquals(writes().sort(), [
+      // A status is printed again once the rollout has its rule.
+      await waitUntil("four writes", () => new Set(writes()).size >= 4);
+      assertEquals([...new Set(writes())].sort(), [
         "createDevice d2",
         "writeAttempt d1 1.1.0",
         "writeDeviceStatus d1",

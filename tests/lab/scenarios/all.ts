@@ -5,6 +5,7 @@
  */
 import type { Scenario } from "../scenario.ts";
 import { AGES } from "./ages.ts";
+import { CANARIES } from "./canaries.ts";
 import { CANDIDATES } from "./candidates.ts";
 import { CLOCKS } from "./clock.ts";
 import { FAULTS } from "./faults.ts";
@@ -40,5 +41,6 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
+  ...CANARIES,
   ...FIGURES,
 ];

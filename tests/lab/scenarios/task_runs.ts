@@ -4,22 +4,14 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { FleetctlProgram } from "../../fleet/fleetctl_program.ts";
-import { FleetOperator } from "../../fleet/fleet_operator.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
+import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
 import type { Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
 
 const APP = { name: "lab-app", version: "1.0" } as const;
-const GROUP = "lab";
-
-const DEVICE_FILE = `apiVersion: fleet.nationtech.io/v1alpha1
-kind: Device
-metadata: {name: ${DEVICE_ID}, labels: {canary: "true"}}
-spec: {groups: [${GROUP}]}
-`;
 
 const scheduleFile = (at: string) =>
   `apiVersion: fleet.nationtech.io/v1alpha1
@@ -29,27 +21,6 @@ spec:
   schedule: {daily: {at: "${at}"}}
   template: {allowedGroups: [${GROUP}], targetSelector: {}, deadlineSeconds: 3600, systemUpgradeV1: {}}
 `;
-
-/** Runs `fleetctl` and gives back what it printed. */
-type Fleetctl = (...args: readonly string[]) => Promise<string>;
-
-/** The fleet of a device with the operator at work. */
-async function withOperator(lab: LabFleet, story: (fleetctl: Fleetctl) => Promise<void>): Promise<void> {
-  const { directory, operatorPassword: password, server: { url } } = lab.fleet;
-  const login = { directory, servers: [url], user: "operator", password };
-  const program = await FleetctlProgram.create(login);
-  await using operator = await FleetOperator.create({ ...login, fleetSize: 10 });
-  operator.start();
-  const fleetctl: Fleetctl = async (...args) => {
-    const { code, err, out } = await program.run(args, { cwd: directory });
-    if (code !== 0) throw new Error(`fleetctl ${args.join(" ")} exited with ${code}: ${err}`);
-    return out;
-  };
-  await waitUntil("the device to be known", async () => (await program.run(["get", "device", DEVICE_ID])).code === 0);
-  await Deno.writeTextFile(`${directory}/device.yaml`, DEVICE_FILE);
-  await fleetctl("apply", "-f", "device.yaml");
-  await story(fleetctl);
-}
 
 /** Waits until a run has ended. @returns phase, reason, and its counts of targets */
 async function runEnd(lab: LabFleet, fleetctl: Fleetctl, name: string): Promise<string> {

@@ -1,0 +1,78 @@
+import { assert, assertEquals } from "@std/assert";
+import { agentReleaseSpec } from "../../contracts/agent_release.ts";
+import {
+  DEVICE_ID_MAX_CHARS,
+  IN_FLIGHT_MAX,
+  ROLLOUT_CANARIES_MAX,
+  ROLLOUT_IDENTITIES_MAX,
+  ROLLOUT_MAX_BYTES,
+  SOAK_MAX_S,
+} from "../../contracts/limits.ts";
+import { rolloutRecord } from "../../contracts/rollout.ts";
+import { assertRejected } from "../../tests/assert/strict_decoder.ts";
+import { sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
+import { digest, release } from "../../tests/fakes/operator_samples.ts";
+import type { DeviceView } from "./canaries.ts";
+import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
+
+const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
+
+function longIds(count: number): string[] {
+  return Array.from({ length: count }, (_, index) => String(index).padStart(DEVICE_ID_MAX_CHARS, "d"));
+}
+
+/** The rollout of a fleet in which every device is a canary, and soaks. */
+function soaking(fleetSize: number) {
+  const view: DeviceView = {
+    status: sampleDeviceStatus({ desiredReason: "UpToDate" }),
+    hasCanaryLabel: true,
+    process: { id: 2 ** 30, sinceMs: 0 },
+    heartbeatAtMs: 0,
+    deferral: undefined,
+    reportRevision: 1,
+  };
+  return nextRollout(currentRollout(RELEASE, undefined, 0), {
+    nowMs: 0,
+    spec: RELEASE.spec,
+    defaultSoakMs: 0,
+    candidates: new Map(longIds(fleetSize).map((id) => [id, view])),
+    view: () => view,
+    results: () => ({ ended: 0, failed: 0 }),
+    uncounted: new Set(),
+    upgrading: [],
+    queued: [],
+  });
+}
+
+Deno.test("the brake needs three failures, and more than a tenth", () => {
+  const applies = (failed: number, ended: number) => brakeApplies({ ended, failed });
+  assertEquals([applies(2, 2), applies(3, 3), applies(3, 29), applies(3, 30), applies(4, 30)], [
+    false,
+    true,
+    true,
+    false,
+    true,
+  ]);
+});
+
+Deno.test("from 100 to 100,000 devices only a count changes in the status, and the record fits its bucket", () => {
+  const large = soaking(100_000);
+  assertEquals(rolloutSummary(large), { ...rolloutSummary(soaking(100)), canaries: ROLLOUT_CANARIES_MAX });
+  const full = {
+    ...large,
+    inFlight: longIds(IN_FLIGHT_MAX),
+    attempted: Array(ROLLOUT_IDENTITIES_MAX).fill(digest("a")),
+  };
+  assert(JSON.stringify(rolloutRecord(full, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
+});
+
+Deno.test("soakSeconds and maxInFlight have limits", () => {
+  for (const [field, min, max] of [["soakSeconds", 0, SOAK_MAX_S], ["maxInFlight", 1, IN_FLIGHT_MAX]] as const) {
+    for (const value of [min, max]) {
+      assertEquals(agentReleaseSpec({ ...RELEASE.spec, [field]: value }, "")[field], value);
+    }
+    for (const value of [min - 1, max + 1, "10%"]) {
+      assertRejected(agentReleaseSpec, { ...RELEASE.spec, [field]: value }, field);
+    }
+  }
+});

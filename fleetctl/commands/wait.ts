@@ -1,0 +1,199 @@
+/**
+ * `fleetctl wait`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { FLEETCTL_PROBLEMS_MAX, WAIT_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
+import { onAbort } from "../../lib/async.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderDescription } from "../render/description.ts";
+import { note } from "../render/terminal.ts";
+import {
+  kindArgument,
+  type ListOptions,
+  parseSpanSeconds,
+  selectorOption,
+  type Target,
+  targetOf,
+} from "./arguments.ts";
+import { isSelected, notFound } from "./listing.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+import { type Goal, judgeGoal, parseGoal } from "./wait_goal.ts";
+
+const HELP = `
+For this command, --timeout limits the whole wait: 90s, 10m, 6h or 2d, or 0 to check once.
+By default there is no limit.
+
+Exits with ${EXIT.blocked} as soon as a release is held or a task has failed, and with ${EXIT.unfinished} on a timeout.
+
+Examples:
+  fleetctl wait release/agent-1-5 --for condition=Ready --timeout 2h
+  fleetctl wait task/upgrade-lab --for condition=Complete
+  fleetctl wait devices -l site=lab --for 'jsonpath={.status.agentVersion}=1.5.0'
+  fleetctl wait device/device-7 --for create`;
+
+interface WaitFlags extends Pick<ListOptions, "selector"> {
+  readonly for: readonly Goal[];
+  readonly all?: boolean;
+}
+
+interface WaitOptions extends Target, WaitFlags {
+  readonly timeoutS: number | undefined;
+}
+
+export function addWait(root: Command, runner: CommandRunner): void {
+  root.command("wait").description("wait until resources meet a condition")
+    .addArgument(kindArgument()).argument("[names...]", "resource names")
+    .requiredOption(
+      "--for <goal>",
+      "condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete; repeatable",
+      (text, earlier: Goal[] = []) => [...earlier, parseGoal(text)],
+    )
+    .addOption(selectorOption()).option("--all", "wait for all resources of the kind")
+    .addHelpText("after", HELP)
+    .action((kind: string, names: string[], flags: WaitFlags) => {
+      const target = targetOf(root, kind, names);
+      const isSelecting = flags.all === true || Object.keys(flags.selector).length > 0;
+      if (isSelecting === target.names.length > 0) root.error("give either names, or --selector or --all");
+      if (flags.for.length > 1 && wants(flags, "delete")) {
+        root.error("--for delete cannot be combined with another --for");
+      }
+      return runner.connected(waitCommand, { ...flags, ...target, timeoutS: takeTimeout(root) });
+    });
+}
+
+/** `--timeout` belongs to the root command. Here it means what it does in kubectl, so the connection gets its default. */
+function takeTimeout(root: Command): number | undefined {
+  const text: string | undefined = root.getOptionValue("timeout");
+  if (text === undefined) return undefined;
+  root.setOptionValue("timeout", undefined);
+  const seconds = parseSpanSeconds(text);
+  if (seconds !== null && seconds <= WAIT_TIMEOUT_MAX_S) return seconds;
+  root.error(
+    `--timeout: ${JSON.stringify(text)} must be like 90s, 10m or 6h, and at most ${WAIT_TIMEOUT_MAX_S / 86_400}d`,
+  );
+}
+
+function wants(flags: WaitFlags, kind: Goal["kind"]): boolean {
+  return flags.for.some((goal) => goal.kind === kind);
+}
+
+async function waitCommand(options: WaitOptions, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
+  const { kind, timeoutS } = options;
+  const ending = new AbortController();
+  using _ = onAbort(signal, () => ending.abort());
+  const timer = timeoutS ? setTimeout(() => ending.abort(), timeoutS * 1_000) : undefined;
+  const waiter = new Waiter(options, context);
+  try {
+    for await (const event of watchResources(context.fleet.store, kind, ending.signal)) {
+      const exitCode = await waiter.see(event);
+      if (exitCode !== undefined) return exitCode;
+      if (timeoutS === 0 && event.kind === "current") break;
+    }
+  } finally {
+    clearTimeout(timer);
+    ending.abort();
+  }
+  signal.throwIfAborted();
+  return await waiter.timedOut();
+}
+
+type Resource = ResourceOf[ResourceKind];
+
+/** As in kubectl, a selector picks its resources once, and each is done when it first meets the goals. */
+class Waiter {
+  readonly #options: WaitOptions;
+  readonly #context: CommandContext;
+  readonly #names: ReadonlySet<string>;
+  /** The resources that are not done, and why. A missing one has no `resource`. */
+  readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
+  #hasListed = false;
+  #hasPicked = false;
+
+  constructor(options: WaitOptions, context: CommandContext) {
+    this.#options = options;
+    this.#context = context;
+    this.#names = new Set(options.names);
+    this.#open = new Map(options.names.map((name) => [name, {}]));
+  }
+
+  /** @returns the exit code once the wait is over */
+  async see(event: ResourceEvent<ResourceKind>): Promise<ExitCode | undefined> {
+    const { kind, selector } = this.#options;
+    if (event.kind === "current") {
+      this.#hasListed = true;
+      return await this.#judge([...this.#open.keys()].sort());
+    }
+    const resource = event.kind === "put" ? event.resource : undefined;
+    const name = event.kind === "put" ? event.resource.metadata.name : event.name;
+    if (this.#names.size === 0 && !this.#hasPicked) {
+      if (event.kind !== "delete" && isSelected(resource, selector)) this.#open.set(name, {});
+      else this.#open.delete(name);
+    }
+    if (!this.#open.has(name)) return undefined;
+    if (event.kind === "malformed") {
+      throw new FleetError(`Cannot wait for ${qualifiedName(kind, name)}: ${event.problem}`, {
+        code: "E_STORE_MALFORMED",
+      });
+    }
+    this.#open.set(name, { ...this.#open.get(name), resource });
+    return this.#hasListed ? await this.#judge([name]) : undefined;
+  }
+
+  async timedOut(): Promise<ExitCode> {
+    const { terminal } = this.#context;
+    const { kind } = this.#options;
+    const shown = [...this.#open].slice(0, FLEETCTL_PROBLEMS_MAX);
+    if (shown.length === 0) await note(terminal, `timed out waiting for a matching ${KINDS[kind].singular}`);
+    for (const [name, { text = "the server has not answered" }] of shown) {
+      await note(terminal, `timed out waiting for ${qualifiedName(kind, name)}: ${text}`);
+    }
+    if (this.#open.size > shown.length) await note(terminal, `and ${this.#open.size - shown.length} more`);
+    return EXIT.unfinished;
+  }
+
+  async #judge(names: readonly string[]): Promise<ExitCode | undefined> {
+    const { terminal } = this.#context;
+    const { kind, for: goals, timeoutS } = this.#options;
+    const mustExist = !wants(this.#options, "create") && !wants(this.#options, "delete");
+    if (names.length === 0 && wants(this.#options, "create")) return undefined;
+    if (names.length === 0 && mustExist) {
+      throw new FleetError(`No ${KINDS[kind].singular} matches`, { code: "E_NOT_FOUND" });
+    }
+    this.#hasPicked = true;
+    for (const name of names) {
+      const { resource, text } = this.#open.get(name) ?? {};
+      if (resource === undefined && mustExist) return await notFound(kind, name, this.#context);
+      const verdicts = goals.map((goal) => judgeGoal(goal, resource));
+      const unmet = verdicts.find(({ state }) => state === "blocked") ?? verdicts.find(({ state }) => state !== "met");
+      if (unmet === undefined) {
+        this.#open.delete(name);
+        await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
+      } else if (unmet.state === "blocked" && resource !== undefined) {
+        await note(terminal, `${qualifiedName(kind, name)} needs attention: ${unmet.text}`);
+        await printAdvice(kind, resource, this.#context);
+        return EXIT.blocked;
+      } else {
+        this.#open.set(name, { resource, text: unmet.text });
+        const isNews = this.#names.size > 0 && unmet.text !== text && timeoutS !== 0;
+        if (isNews) await note(terminal, `waiting for ${qualifiedName(kind, name)}: ${unmet.text}`);
+      }
+    }
+    return this.#open.size === 0 ? EXIT.ok : undefined;
+  }
+}
+
+async function printAdvice<K extends ResourceKind>(
+  kind: K,
+  resource: ResourceOf[K],
+  { fleet, terminal }: CommandContext,
+) {
+  const description = await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
+  await terminal.out(renderDescription({ ...description, blocks: [] }, terminal.paint));
+}

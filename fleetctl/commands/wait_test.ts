@@ -1,0 +1,104 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import type { Condition } from "../../contracts/resource.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
+import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
+import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { EXIT } from "../errors.ts";
+
+function ready(status: Condition["status"]): Condition[] {
+  return [{ type: "Ready", status, reason: "Counted", message: "so far", lastTransitionTime: ago(0) }];
+}
+
+const DONE = sampleReleaseStatus({ targets: 2, current: 2, observedGeneration: 1, conditions: ready("True") });
+
+async function sampleFleet(): Promise<MemoryFleet> {
+  const fleet = await MemoryFleet.open();
+  await fleet.release("done", {}, DONE);
+  await fleet.release("busy", {}, { ...DONE, current: 1, conditions: ready("False") });
+  await fleet.release("outdated", {}, { ...DONE, observedGeneration: 0 });
+  await fleet.device("d1", [], sampleDeviceStatus(), { site: "lab", "example.com/rack": "7" });
+  await fleet.device("d2", [], sampleDeviceStatus({ liveness: "Stale" }));
+  await fleet.deployment("web");
+  return fleet;
+}
+
+Deno.test("wait --timeout 0 checks each form of goal once", async () => {
+  const fleet = await sampleFleet();
+  const cases: Record<string, number> = {
+    "release/done --for condition=Ready": EXIT.ok,
+    "release busy --for=condition=ready=false": EXIT.ok,
+    "release done busy --for condition=Ready": EXIT.unfinished,
+    "release/outdated --for condition=Ready": EXIT.unfinished,
+    "release/outdated --for jsonpath={.status.current}=2": EXIT.unfinished,
+    "release/outdated --for jsonpath={.spec.allowedGroups[0]}=edge": EXIT.ok,
+    'release/done --for jsonpath={.status.conditions[?(@.type=="Ready")].reason}=Counted': EXIT.ok,
+    "release/done --for jsonpath={.status.rollout}": EXIT.unfinished,
+    "release/gone --for condition=Ready": EXIT.notFound,
+    "release/gone --for create --for condition=Ready": EXIT.unfinished,
+    "release/gone --for delete": EXIT.ok,
+    "deployment/web --for condition=Ready": EXIT.unfinished,
+    "device/d1 --for jsonpath={.metadata.labels.example\\.com/rack}=7": EXIT.ok,
+    "devices -l site=lab --for jsonpath=.status.liveness=Online": EXIT.ok,
+    "devices --all --for jsonpath={.status.liveness}=Online": EXIT.unfinished,
+    "devices -l site=moon --for jsonpath={.status}": EXIT.notFound,
+    "devices -l site=moon --for create": EXIT.unfinished,
+    "tasks --all --for delete": EXIT.ok,
+  };
+  for (const [line, code] of Object.entries(cases)) {
+    assertEquals((await runLine(fleet, `wait ${line} --timeout 0`)).code, code, line);
+  }
+});
+
+Deno.test("wait returns when a later change meets the goal, or deletes the resource", async () => {
+  const fleet = await sampleFleet();
+  const { store } = fleet;
+  const after = async (line: string, change: () => Promise<unknown>) => {
+    const terminal = new MemoryTerminal();
+    const waiting = runLine(fleet, `wait ${line}`, { terminal });
+    await waitUntil("the wait to begin", () => terminal.stderr.includes("waiting for"));
+    await change();
+    return [(await waiting).code, terminal.stdout];
+  };
+  const version = (await store.get("AgentRelease", "busy"))?.metadata.resourceVersion ?? "";
+  const finish = () => store.replaceStatus("AgentRelease", "busy", DONE, version);
+  assertEquals(await after("rel/busy --for condition=Ready --timeout 14d", finish), [
+    0,
+    "agentrelease/busy condition met\n",
+  ]);
+  assertEquals(await after("dev/d3 --for create", () => fleet.device("d3", [])), [0, "device/d3 condition met\n"]);
+  assertEquals(await after("dev/d3 --for delete", () => store.delete("Device", "d3")), [
+    0,
+    "device/d3 condition met\n",
+  ]);
+  assertEquals(await after("deployment/web --for condition=Ready", () => store.delete("FleetDeployment", "web")), [
+    EXIT.notFound,
+    "",
+  ]);
+});
+
+Deno.test("wait says what it timed out on", async () => {
+  const { code, err } = await runLine(await sampleFleet(), "wait release/busy --for condition=Ready --timeout 1s");
+  assertEquals(code, EXIT.unfinished);
+  assertStringIncludes(err, "timed out waiting for agentrelease/busy: ");
+});
+
+Deno.test("wait rejects a goal that could never be met", async () => {
+  const cases = {
+    "release/a": "--for",
+    "releases --for delete": "give either names",
+    "release/a --all --for delete": "give either names",
+    "release/a --for ready": "Expected condition=",
+    "release/a --for condition=Redy": "did you mean Ready?",
+    "release/a --for condition=Ready=yes": "True, False, Unknown",
+    "release/a --for jsonpath={.spec.artifacts[*]}": "at [*]",
+    "release/a --for create --for delete": "cannot be combined",
+    "release/a --for create --timeout 1209601": "at most 14d",
+    "release/a --for create --timeout soon": "like 90s",
+  };
+  for (const [line, message] of Object.entries(cases)) {
+    const { kind, text } = await parseLine(`wait ${line}`);
+    assertEquals(kind, "usage", line);
+    assertStringIncludes(text, message);
+  }
+});

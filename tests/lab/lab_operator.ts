@@ -1,0 +1,38 @@
+/**
+ * The operator and `fleetctl` beside a lab device, which they know as a canary.
+ *
+ * @module
+ */
+import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
+import { FleetOperator } from "../fleet/fleet_operator.ts";
+import { waitUntil } from "../nats/wait_until.ts";
+import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";
+
+export const GROUP = "lab";
+
+const DEVICE_FILE = `apiVersion: fleet.nationtech.io/v1alpha1
+kind: Device
+metadata: {name: ${DEVICE_ID}, labels: {canary: "true"}}
+spec: {groups: [${GROUP}]}
+`;
+
+/** Runs `fleetctl` and gives back what it printed. */
+export type Fleetctl = (...args: readonly string[]) => Promise<string>;
+
+/** The fleet of a device with the operator at work. */
+export async function withOperator(lab: LabFleet, story: (fleetctl: Fleetctl) => Promise<void>): Promise<void> {
+  const { directory, operatorPassword: password, server: { url } } = lab.fleet;
+  const login = { directory, servers: [url], user: "operator", password };
+  const program = await FleetctlProgram.create(login);
+  await using operator = await FleetOperator.create({ ...login, fleetSize: 10 });
+  operator.start();
+  const fleetctl: Fleetctl = async (...args) => {
+    const { code, err, out } = await program.run(args, { cwd: directory });
+    if (code !== 0) throw new Error(`fleetctl ${args.join(" ")} exited with ${code}: ${err}${out}`);
+    return out;
+  };
+  await waitUntil("the device to be known", async () => (await program.run(["get", "device", DEVICE_ID])).code === 0);
+  await Deno.writeTextFile(`${directory}/device.yaml`, DEVICE_FILE);
+  await fleetctl("apply", "-f", "device.yaml");
+  await story(fleetctl);
+}

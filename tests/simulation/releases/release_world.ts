@@ -1,0 +1,227 @@
+/**
+ * Whole operators on a fake clock, and devices that act once a second.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import type { AgentRelease, AgentReleaseSpec } from "../../../contracts/agent_release.ts";
+import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import type { FailureClass } from "../../../contracts/errors.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { pause } from "../../../lib/async.ts";
+import type { KvBucket } from "../../../lib/bus/port.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { Operator } from "../../../operator/operator.ts";
+import { bytesOf, statusOf } from "../../fakes/agent_samples.ts";
+import { DyingBus } from "../../fakes/dying_bus.ts";
+import { FakeClock, settle } from "../../fakes/fake_clock.ts";
+import { MemoryBucket } from "../../fakes/memory_bucket.ts";
+import { MemoryBroker } from "../../fakes/memory_bus.ts";
+import { sampleHeartbeat } from "../../fakes/memory_fleet.ts";
+import { release } from "../../fakes/operator_samples.ts";
+
+export const NAME = "agent";
+const BOUNDS = { heartbeatIntervalMs: 2_000, staleAfterMs: 8_000, lostAfterMs: 30_000 };
+
+export class ModelDevice {
+  isOnline = true;
+  /** Whether it puts off every attempt, as with a full disk. */
+  defers = false;
+  failure: FailureClass | undefined;
+  upgradeS = 1;
+  version = "1.0.0";
+  startedAtMs = 0;
+  readonly executed: AgentUpgradeAttempt[] = [];
+  running: { readonly attempt: AgentUpgradeAttempt; leftS: number } | undefined;
+  #ageS = 0;
+
+  constructor(readonly id: string, readonly world: ReleaseWorld) {}
+
+  /** Starts a new agent process. */
+  restart(): void {
+    this.startedAtMs = this.world.clock.nowMs();
+    this.#ageS = 0;
+    const at = new Date(this.startedAtMs).toISOString();
+    const machine = { arch: "x86_64", form: "script", os: { name: "Debian", version: "12", kernel: "6" }, bootId: "b" };
+    const state = {
+      updater: { version: "1.0.0", capabilities: ["https"] },
+      step: "ready",
+      startedAt: at,
+      updatedAt: at,
+    };
+    this.#put(BUCKETS.deviceInfo, { schema: 1, deviceId: this.id, agentVersion: this.version, ...machine, ...state });
+  }
+
+  get intent(): AgentUpgradeAttempt | undefined {
+    const entry = this.world.broker.stream(BUCKETS.upgradeIntent)?.newest(this.id);
+    return entry === undefined || entry.deleted ? undefined : JSON.parse(new TextDecoder().decode(entry.value));
+  }
+
+  tick(): void {
+    if (!this.isOnline) return;
+    const { intent, running } = this;
+    if (running !== undefined) {
+      if (--running.leftS <= 0) this.#finish(running.attempt);
+    } else if (intent && !this.defers && !this.executed.some(({ attemptId }) => attemptId === intent.attemptId)) {
+      this.executed.push(intent);
+      this.running = { attempt: intent, leftS: this.upgradeS };
+      this.#report(intent, "preparing");
+    }
+    if (this.#ageS++ % 2 !== 0) return;
+    const beat = sampleHeartbeat(this.id, { sequence: Math.ceil(this.#ageS / 2) });
+    const deferred = this.defers && intent
+      ? { attemptId: intent.attemptId, reason: "DiskLow", since: beat.at }
+      : undefined;
+    this.#put(BUCKETS.deviceHeartbeat, { ...beat, deferred });
+  }
+
+  #finish(attempt: AgentUpgradeAttempt): void {
+    this.running = undefined;
+    if (this.failure !== undefined) {
+      return this.#report(attempt, "failed", { failureClass: this.failure, error: "bad" });
+    }
+    this.version = attempt.targetVersion;
+    this.restart();
+    this.#report(attempt, "complete");
+  }
+
+  #report(attempt: AgentUpgradeAttempt, phase: UpgradePhase, more = {}): void {
+    const { artifact: { sha256: artifactSha256 }, releaseIdentity } = attempt;
+    this.#put(BUCKETS.upgradeStatus, { ...statusOf(attempt, phase), artifactSha256, releaseIdentity, ...more });
+    this.world.onReport(this, phase);
+  }
+
+  #put(bucket: BucketName, document: unknown): void {
+    this.world.broker.stream(bucket)?.write(this.id, bytesOf(document), null, false);
+  }
+}
+
+export interface OperatorFaults {
+  /** It dies at this write, which is applied if the number is even. */
+  readonly diesAt?: number;
+  /** How far a watch is behind. */
+  readonly lagMs?: (bucket: BucketName, filter: string) => number;
+  /** How long a write takes to arrive. */
+  readonly latencyMs?: () => number;
+}
+
+export class ReleaseWorld implements AsyncDisposable {
+  readonly clock = new FakeClock();
+  readonly broker = new MemoryBroker(() => this.clock.nowMs());
+  readonly store = new EmbeddedStore(new MemoryBucket(this.broker.connect(), BUCKETS.resources));
+  readonly devices: ModelDevice[] = [];
+  onReport: (device: ModelDevice, phase: UpgradePhase) => void = () => {};
+  readonly #stack = new AsyncDisposableStack();
+
+  constructor() {
+    for (const spec of BUCKET_SPECS) this.broker.createBucket(spec, 100);
+  }
+
+  /** A device whose id starts with `c` is a canary. */
+  async add(id: string, changes: Partial<ModelDevice> = {}): Promise<ModelDevice> {
+    const device = Object.assign(new ModelDevice(id, this), changes);
+    const labels = id.startsWith("c") ? { canary: "true" } : {};
+    await this.store.create("Device", { name: id, labels, spec: { groups: ["edge"] } });
+    this.devices.push(device);
+    device.restart();
+    device.tick();
+    return device;
+  }
+
+  async operator({ diesAt = Infinity, lagMs, latencyMs }: OperatorFaults = {}) {
+    const { clock } = this;
+    const stopping = new AbortController();
+    const bus = new DyingBus(this.broker.connect(), diesAt, diesAt % 2 === 0);
+    const delay = async (ms = 0) => ms > 0 && await pause(clock, ms, stopping.signal);
+    const bind = bus.bucket.bind(bus);
+    bus.bucket = async (name): Promise<KvBucket> => {
+      const bucket = await bind(name);
+      return {
+        ...bucket,
+        create: (...args) => delay(latencyMs?.()).then(() => bucket.create(...args)),
+        update: (...args) => delay(latencyMs?.()).then(() => bucket.update(...args)),
+        delete: (...args) => delay(latencyMs?.()).then(() => bucket.delete(...args)),
+        async *watch(filter, ...rest) {
+          const behindMs = lagMs?.(name, filter) ?? 0;
+          for await (const event of bucket.watch(filter, ...rest)) {
+            if (event.kind === "entry") await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
+            yield event;
+          }
+        },
+      };
+    };
+    const running = new Operator({
+      bus,
+      buckets: { specs: BUCKET_SPECS, fleetSize: 100, replicas: 1 },
+      store: new EmbeddedStore(await bus.bucket(BUCKETS.resources)),
+      groups: deviceSpecGroups,
+      bounds: BOUNDS,
+      statusWriteIntervalMs: 500,
+      foreignWriteSettleMs: 2_000,
+      log: silentLogger,
+      clock,
+      sliceMs: Infinity,
+    }).run(stopping.signal);
+    const stop = async () => {
+      stopping.abort();
+      await bus.close();
+      await running;
+    };
+    this.#stack.defer(stop);
+    return { bus, stop };
+  }
+
+  /** Creates the release, or changes these fields of it. */
+  async apply(changes: Partial<AgentReleaseSpec> = {}): Promise<void> {
+    const stored = await this.store.get("AgentRelease", NAME);
+    const written = stored === null
+      ? await this.store.create("AgentRelease", {
+        name: NAME,
+        labels: {},
+        spec: release({ name: NAME, ...changes }).spec,
+      })
+      : await this.store.changeSpec("AgentRelease", NAME, changes, stored.metadata.resourceVersion);
+    if (!written.ok) await this.apply(changes);
+  }
+
+  async release(): Promise<AgentRelease> {
+    const stored = await this.store.get("AgentRelease", NAME);
+    assert(stored !== null);
+    return stored;
+  }
+
+  async proceed(): Promise<void> {
+    const hold = (await this.release()).status?.rollout?.hold;
+    if (hold !== undefined) await this.apply({ acknowledgedHold: hold.id });
+  }
+
+  /** The ids of the devices that have begun an attempt. */
+  get reached(): string[] {
+    return this.devices.filter(({ executed }) => executed.length > 0).map(({ id }) => id);
+  }
+
+  async run(seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      await this.clock.advance(1_000);
+      for (const device of this.devices) device.tick();
+      await settle();
+    }
+  }
+
+  /** Runs until a condition of the release has this reason. @returns its message */
+  async until(reason: string): Promise<string> {
+    for (let second = 0;; second++) {
+      await this.run(1);
+      const { metadata, status } = await this.release();
+      const found = status?.conditions?.find((condition) => condition.reason === reason);
+      if (found?.observedGeneration === metadata.generation) return found.message;
+      assert(second < 300, `no ${reason}: ${JSON.stringify(status)}`);
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#stack.disposeAsync();
+  }
+}

@@ -1,0 +1,221 @@
+import { assert, assertEquals } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { bytesOf } from "../../fakes/agent_samples.ts";
+import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
+import { ARTIFACT } from "../../fakes/operator_samples.ts";
+import { type ModelDevice, NAME, ReleaseWorld } from "./release_world.ts";
+
+function test(title: string, body: (world: ReleaseWorld) => Promise<void>): void {
+  Deno.test(title, async () => {
+    await using world = new ReleaseWorld();
+    await body(world);
+  });
+}
+
+async function addMany(world: ReleaseWorld, count: number, changes: Partial<ModelDevice> = {}): Promise<void> {
+  for (let index = 0; index < count; index++) await world.add(`d${world.devices.length}`, changes);
+}
+
+async function edit({ store }: ReleaseWorld, name: string, labels: Record<string, string>, groups = ["edge"]) {
+  const version = (await store.get("Device", name))?.metadata.resourceVersion ?? "";
+  assert((await store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
+}
+
+async function start(world: ReleaseWorld, spec: Parameters<ReleaseWorld["apply"]>[0] = {}) {
+  await world.apply(spec);
+  return await world.operator();
+}
+
+test("by default, the others follow two heartbeats after the canary", async (world) => {
+  const [canary, other] = [await world.add("c1"), await world.add("d1")];
+  await start(world);
+  await world.until("AllCurrent");
+  assert(other.startedAtMs - canary.startedAtMs > 4_000);
+  const { rule, canaries, canariesPassed } = (await world.release()).status?.rollout ?? {};
+  assertEquals([rule, canaries, canariesPassed], ["CanariesFirst", 1, 1]);
+});
+
+test("an agent that dies after ten minutes holds the release, even if no operator was running", async (world) => {
+  const canary = await world.add("c1");
+  await world.add("d1");
+  const { stop } = await start(world, { soakSeconds: 900 });
+  await world.run(30);
+  await stop();
+  await world.run(570);
+  canary.restart();
+  await world.run(1_000);
+  await world.operator();
+  assertEquals(await world.until("CanaryRestarted"), "canary c1 restarted its agent after the upgrade");
+  assertEquals(world.reached, ["c1"]);
+  await world.apply({ revision: 2 });
+  await world.until("AllCurrent");
+});
+
+test("membership is frozen: labels change nothing, and a canary that leaves holds the release", async (world) => {
+  await world.add("c1");
+  await world.add("d1");
+  await start(world, { soakSeconds: 1_000 });
+  await world.until("Waiting");
+  await edit(world, "d1", { canary: "true" });
+  await edit(world, "c1", {}, []);
+  assertEquals(await world.until("CanaryWithdrawn"), "canary c1 is no longer a target of this release");
+  await edit(world, "c1", {});
+  await world.until("NotHeld");
+  await world.run(10);
+  assertEquals(world.reached, ["c1"]);
+});
+
+test("a canary that was labeled just before the release counts, although the watch lags", async (world) => {
+  await world.add("d1", { failure: "environment" });
+  await world.add("d2");
+  await world.operator({ lagMs: (_, filter) => filter === "device.>" ? 5_000 : 0 });
+  await world.run(20);
+  await edit(world, "d1", { canary: "true" });
+  await world.apply();
+  assertEquals([await world.until("CanaryFailed"), world.reached], ["canary d1 failed: bad", ["d1"]]);
+});
+
+for (const way of ["a canary returns", "another device is labeled", "a person proceeds"]) {
+  test(`with no canary online, the release is held until ${way}`, async (world) => {
+    const canary = await world.add("c1", { isOnline: false });
+    await world.add("c2", { isOnline: false });
+    const other = await world.add("d1");
+    await start(world);
+    assertEquals([await world.until("NoCanaryOnline"), world.reached], [
+      "every canary is offline or on hold (c1, c2)",
+      [],
+    ]);
+    if (way === "a canary returns") canary.isOnline = true;
+    else await (way === "a person proceeds" ? world.proceed() : edit(world, "d1", { canary: "true" }));
+    await world.run(40);
+    assertEquals(other.version, "1.1.0");
+  });
+}
+
+test("a canary on hold is not chosen", async (world) => {
+  await world.add("c1");
+  await world.add("c2");
+  await world.add("d1");
+  const hold = { reason: "site visit", until: "2027-01-01T00:00:00.000Z" };
+  assert((await world.store.changeSpec("Device", "c1", { hold }, "1")).ok);
+  await start(world, { maxInFlight: 1 });
+  await world.run(30);
+  assertEquals(world.reached, ["c2", "d1"]);
+});
+
+test("a canary without an artifact holds the release", async (world) => {
+  await world.add("c1");
+  await start(world, { artifacts: [{ ...ARTIFACT, arch: "aarch64" }] });
+  assertEquals(await world.until("CanaryIncapable"), "canary c1 cannot be upgraded: NoArtifact");
+});
+
+test("proceeding excuses one problem: the other canaries must pass, and the next version is held again", async (world) => {
+  await world.add("c1", { failure: "version" });
+  const second = await world.add("c2");
+  await world.add("d1");
+  await start(world, { soakSeconds: 1_000 });
+  await world.until("CanaryFailed");
+  await world.proceed();
+  second.isOnline = false;
+  assertEquals(await world.until("CanarySilent"), "canary c2 has stopped sending heartbeats");
+  await world.apply({ version: "1.2.0" });
+  await world.until("CanaryFailed");
+  await world.run(10);
+  assertEquals(world.reached, ["c1", "c2"]);
+});
+
+test("the brake survives a pause, a new URL and a corrupt record, and applies again after a proceed", async (world) => {
+  await addMany(world, 8, { failure: "version" });
+  await start(world, { maxInFlight: 1 });
+  assertEquals(await world.until("BrakeApplied"), "3 of 3 finished upgrades failed because of version 1.1.0");
+  await world.apply({ paused: true });
+  await world.run(3);
+  await world.apply({ paused: false, artifacts: [{ ...ARTIFACT, url: `${ARTIFACT.url}?renewed` }] });
+  await world.run(5);
+  world.broker.stream(BUCKETS.releaseRollout)?.write(NAME, bytesOf({}), null, false);
+  await world.run(10);
+  assertEquals(world.reached.length, 3);
+  await world.proceed();
+  await world.until("BrakeApplied");
+  assertEquals(world.reached.length, 6);
+});
+
+test("the brake withdraws the intents of offline devices, and lifts once failures are only a tenth", async (world) => {
+  const away = await world.add("away", { isOnline: false });
+  await addMany(world, 3, { failure: "version" });
+  await addMany(world, 27, { upgradeS: 30 });
+  await start(world);
+  await world.run(1);
+  const { intent } = away;
+  await world.until("BrakeApplied");
+  await world.run(5);
+  assertEquals(away.intent, undefined);
+  await world.until("NotHeld");
+  away.isOnline = true;
+  await world.run(10);
+  assertEquals(away.executed, [intent], "the attempt keeps its id");
+});
+
+test("a device that was reflashed gets a new attempt", async (world) => {
+  const device = await world.add("d1");
+  await start(world);
+  await world.until("AllCurrent");
+  device.version = "1.0.0";
+  device.restart();
+  await world.run(10);
+  assertEquals([device.executed.length, device.version], [2, "1.1.0"]);
+});
+
+test("other failures do not brake, and silent or deferring devices hold no slot", async (world) => {
+  const full = await world.add("a-full", { defers: true });
+  const away = await world.add("away", { isOnline: false });
+  await addMany(world, 4, { failure: "environment" });
+  await addMany(world, 4, { failure: "policy" });
+  await start(world, { maxInFlight: 1 });
+  await world.run(80);
+  assertEquals([world.reached.length, away.intent, full.intent?.targetVersion], [8, undefined, "1.1.0"]);
+});
+
+test("a release that an earlier operator began has no canaries and no brake, until its version changes", async (world) => {
+  await world.add("c1", { failure: "version" });
+  await addMany(world, 4, { failure: "version" });
+  await world.apply({ maxInFlight: 1 });
+  const { resourceVersion } = (await world.release()).metadata;
+  await world.store.replaceStatus(
+    "AgentRelease",
+    NAME,
+    sampleReleaseStatus({ observedGeneration: 1 }),
+    resourceVersion,
+  );
+  await world.operator();
+  await world.until("NothingLeft");
+  assertEquals([world.reached.length, (await world.release()).status?.rollout?.rule], [5, "Unguarded"]);
+  await world.apply({ version: "1.2.0" });
+  await world.until("CanaryFailed");
+});
+
+test("a release meets the fleet only once it has a target and is not paused", async (world) => {
+  await start(world);
+  await world.until("NoTargets");
+  await world.apply({ paused: true });
+  await world.until("Paused");
+  await world.add("d1");
+  await world.run(5);
+  await world.add("c1", { failure: "version" });
+  await world.apply({ paused: false });
+  await world.until("CanaryFailed");
+  assertEquals(world.reached, ["c1"]);
+});
+
+test("a new version is never Ready by the counts of the old one, and a deleted release leaves no record", async (world) => {
+  const device = await world.add("d1", { upgradeS: 5 });
+  await world.apply();
+  await world.operator({ latencyMs: () => 1_500 });
+  await world.until("AllCurrent");
+  await world.apply({ version: "1.2.0" });
+  await world.until("AllCurrent");
+  assertEquals(device.version, "1.2.0");
+  await world.store.delete("AgentRelease", NAME);
+  await world.run(10);
+  assertEquals(world.broker.stream(BUCKETS.releaseRollout)?.newest(NAME)?.deleted, true);
+});
