@@ -3,6 +3,7 @@ import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "..
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
+import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
 import { assertGolden } from "../../tests/golden/golden.ts";
 import type { OutputFormat } from "../render/output.ts";
@@ -175,4 +176,9 @@ Deno.test("describe device shows its deployments, and what to do about one that 
     text.includes(`DeploymentFailed: The device cannot run web (app) and keeps retrying: ${ERROR}`),
     text,
   );
+});
+
+Deno.test("status gives the devices' reasons for a failing deployment", async () => {
+  const { findings: [finding] } = JSON.parse((await runLine(await sampleFleet(), "status -o json")).out);
+  assertEquals([finding.subject, finding.why], ["deployment/web", [`ImageUnavailable on device-2: ${ERROR}`]]);
 });

@@ -1,8 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
+import { EARLIER_FAILURES_MAX, FAILED_IDENTITIES_MAX, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
 import { candidateIdentity, releaseIdentity } from "../../contracts/agent_release.ts";
+import { ago, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
 import { ARTIFACT, digest, release } from "../../tests/fakes/operator_samples.ts";
-import { type FailureMemory, type FailureReport, nextFailures } from "./failures.ts";
+import { type FailureMemory, type FailureReport, nextFailures, withEarlierFailures } from "./failures.ts";
 
 const NOTHING: FailureMemory = { failedIdentities: [], notRetried: [] };
 const IDENTITY = releaseIdentity({ version: "1.1.0", revision: 1, artifact: ARTIFACT });
@@ -55,4 +56,18 @@ Deno.test("however many others fail after it, a failure is remembered while its 
     assertEquals(memory.notRetried.length <= NOT_RETRIED_MAX, true);
   }
   assertEquals(memory.failedIdentities.length, FAILED_IDENTITIES_MAX);
+});
+
+Deno.test("the newest earlier failures keep their reasons, and the one that blocks the release is marked", () => {
+  const wanted = release({ name: "agent", version: "1.3.0" });
+  let status = sampleDeviceStatus();
+  for (let minor = 0; minor <= EARLIER_FAILURES_MAX + 1; minor++) {
+    const upgrade = { ...report({ targetVersion: `1.${minor}.0` }), startedAt: ago(0), updatedAt: ago(0) };
+    const reported = sampleDeviceStatus({ desiredReason: "Failed", upgrade });
+    status = withEarlierFailures(reported, status, wanted);
+    assertEquals(status.earlierFailures?.length ?? 0, Math.min(minor, EARLIER_FAILURES_MAX));
+    assertEquals(withEarlierFailures(reported, status, wanted), status);
+  }
+  const blocking = status.earlierFailures?.filter(({ blocking }) => blocking);
+  assertEquals(blocking?.map(({ reason, targetVersion }) => [targetVersion, reason]), [["1.3.0", "NeverReady"]]);
 });

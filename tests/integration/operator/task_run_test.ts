@@ -190,6 +190,7 @@ testTasks("at the deadline late and missing devices have failed, and a heartbeat
   await tasks.untilIntents(uid, []);
   const record = await tasks.history(uid, ({ lateFailed, lateSucceeded }) => lateFailed + lateSucceeded === 2);
   assertEquals([record.lateSucceeded, record.lateFailed, record.failed], [1, 1, 3]);
+  assertEquals(record.reasons, [{ reason: "NoResultInTime", devices: 3 }]);
   assertEquals((await tasks.world.store.get("TaskRun", "upgrade"))?.status, status);
 });
 
@@ -265,6 +266,7 @@ for (const isSeen of [true, false]) {
     await tasks.systems.get("d3")?.publish(systemStatus(attempt, "succeeded", { firstHeartbeat: FIRST_HEARTBEAT }));
     const last = await tasks.history(uid, ({ lateSucceeded }) => lateSucceeded === 1);
     assertEquals([last.reason, last.succeeded], ["Deleted", 1]);
+    assertEquals([last.reasons?.[0]?.deviceId, last.progress?.at(-1)?.succeeded], ["d2", 1]);
     await tasks.untilIntents(uid, []);
   });
 }

@@ -1,0 +1,25 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { release } from "../../fakes/operator_samples.ts";
+import { usersConfig } from "../../nats/server_config.ts";
+import { fleetctlTest } from "./fleetctl_world.ts";
+
+fleetctlTest("records the local user, and still works for a login that may not write the history", async (world) => {
+  await (await world.store()).create("AgentRelease", {
+    name: "agent",
+    labels: {},
+    spec: release({ name: "agent" }).spec,
+  });
+  await world.run(["release", "pause", "agent"], { env: { USER: "oncall" } });
+  assertStringIncludes((await world.run(["release", "history", "agent"])).out, "changed by oncall (login ");
+
+  const { FLEETCTL_USER: user = "", FLEETCTL_PASSWORD_FILE: file = "" } = world.connection;
+  const allow = ["$SYS.>", "$JS.FC.>", "$JS.API.DIRECT.>", "$JS.API.CONSUMER.>", "$KV.fleet-resources.>"];
+  const permissions = { publish: { allow }, subscribe: { allow: [">"] } };
+  await world.server.reload(usersConfig([{ user, password: (await Deno.readTextFile(file)).trim(), permissions }]));
+  const resumed = await world.run(["release", "resume", "agent"]);
+  assertEquals([resumed.code, resumed.out], [0, "agentrelease/agent resumed\n"]);
+  assertStringIncludes(resumed.err, "will not name you as the author");
+  const status = await world.run(["status"]);
+  assertEquals(status.code, 0);
+  assertStringIncludes(status.err, "the report may be incomplete");
+});
