@@ -88,7 +88,7 @@ async function loadConfig(file: string): Promise<ConnectionConfig> {
 }
 
 export function secretFileOf(auth: BusAuth): string | undefined {
-  if (auth.kind === "none") return undefined;
+  if (auth.kind === "none" || auth.kind === "token-source") return undefined;
   const secret = auth.kind === "password" ? auth.password : auth.kind === "token" ? auth.token : auth.credentials;
   return "file" in secret ? secret.file : undefined;
 }

@@ -33,6 +33,9 @@ const ONE_COPY_ONLY = new Set([
  */
 const MAY_GROW = /Reason$|_REASONS$|^UPDATER_ERROR_CODES$|^Updater(?:ErrorCode|Refusal|Response)$/;
 
+/** The lists of buckets and of kinds gain members. Every earlier one must stay. */
+const LISTS_THAT_GROW = new Set(["BUCKET_SPECS", "BucketName", "BucketSpec", "RESOURCE_KINDS", "ResourceKind"]);
+
 /** Decoders of what has such a code: their results differ by the new ones alone. */
 const DECODE_WHAT_MAY_GROW = new Set(["updaterRefusal", "updaterResponse"]);
 
@@ -85,7 +88,7 @@ function checksOf({ kind, name }: Export): string[] {
   const type = `${name}${TYPE_ARGUMENTS[name] ?? ""}`;
   const written = `export const written_${name} = (value: earlier.${type}): today.${type} => value;`;
   const read = `export const read_${name} = (value: today.${type}): earlier.${type} => value;`;
-  if (MAY_GROW.test(name)) {
+  if (MAY_GROW.test(name) || LISTS_THAT_GROW.has(name)) {
     return kind === "variable"
       ? [`export const value_${name}: readonly (typeof today.${name})[number][] = earlier.${name};`]
       : [written];
