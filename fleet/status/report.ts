@@ -91,14 +91,12 @@ function bySubject(a: { readonly subject: string }, b: { readonly subject: strin
 
 export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: number): Activity {
   const { creationTimestamp, name } = release.metadata;
-  const { current, pending, targets, upgrading } = view.releaseCounts.countsOf(name);
+  const { current, targets, upgrading } = view.releaseCounts.countsOf(name);
   const tally = view.releaseTally(name);
   const { openedAt, rule, startedAt = creationTimestamp } = release.status?.rollout ?? {};
   const canariesDoneAt = rule === "CanariesFirst" ? openedAt : undefined;
   const state = releaseState(release);
-  const remaining = isStopped(release) || state === "Canaries"
-    ? 0
-    : upgrading + pending - view.counts.pendingSilentOf(name);
+  const remaining = isStopped(release) || state === "Canaries" ? 0 : upgrading + view.availableTo(name);
   const counts = { targets, succeeded: current, failed: tally.outcomes.failed.size };
   return {
     subject: `release/${name}`,

@@ -273,3 +273,11 @@ Deno.test("a view that followed every change reports the same as one read afresh
     assertEquals(statusReport(view, FLEET_NOW_MS), statusReport(fresh, FLEET_NOW_MS), `step ${step}`);
   }
 });
+
+Deno.test("held and retired devices need nobody", async () => {
+  const fleet = await fleetOf([1, target("OnHold")], [1, { ...silentFor(20), quarantined: true }]);
+  await fleet.release("agent", {}, sampleReleaseStatus({ targets: 1 }));
+  const version = (await fleet.store.get("Device", "g1-1"))?.metadata.resourceVersion ?? "";
+  await fleet.store.changeSpec("Device", "g1-1", { retired: { at: ago(0) } }, version);
+  assertEquals(await codes(fleet), "");
+});

@@ -61,7 +61,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
   const fromMs = nowMs - RELEASE_FAILING_WINDOW_MS;
   const recent = failed.countFrom(fromMs);
   const toCome = spec.paused ? 0 : counts.pending;
-  const urgent = toCome > view.counts.pendingSilentOf(name) && recent >= URGENT_DEVICES_MIN &&
+  const urgent = !spec.paused && view.availableTo(name) > 0 && recent >= URGENT_DEVICES_MIN &&
     100 * recent > RELEASE_FAILING_PERCENT * (recent + succeeded.countFrom(fromMs));
   const worst = [...FAILING_STATES].reduce((a, b) => counts[b] > counts[a] ? b : a);
   const spreading = toCome === 0 ? "No more devices will start it" : `${counted(toCome, "more device")} will try it`;
@@ -120,7 +120,7 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
       command: `fleetctl release history ${name}`,
     };
   }
-  const online = pending - view.counts.pendingSilentOf(name);
+  const online = view.availableTo(name);
   if (state !== "Waiting" || online === 0) return;
   const { failed, succeeded } = view.releaseTally(name).outcomes;
   const sinceMs = Math.max(

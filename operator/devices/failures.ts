@@ -105,7 +105,7 @@ export function withEarlierFailures(
   if (previous?.upgrade?.phase === "failed" || previous?.upgrade?.phase === "rollback-failed") {
     const { artifactSha256, reason, releaseName, targetVersion, updatedAt } = previous.upgrade;
     const error = previous.upgrade.error && bounded(previous.upgrade.error, HISTORY_ERROR_MAX_CHARS);
-    if (targetVersion !== undefined && artifactSha256 !== undefined) {
+    if (targetVersion !== undefined && artifactSha256 !== undefined && reason !== "Withdrawn") {
       failures.push(defined({ targetVersion, artifactSha256, releaseName, reason, error, updatedAt }));
     }
   }
