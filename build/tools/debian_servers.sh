@@ -1,9 +1,13 @@
-# Finds or unpacks the real servers that some tests fetch artifacts from; read by ../../dev. Without them those tests
-# say why they are skipped: nothing else needs them.
+# Finds or unpacks the artifact servers and Prometheus tools that some tests use; read by ../../dev. Without them those
+# tests say why they are skipped: nothing else needs them.
 # shellcheck shell=bash
 
-# Program, and where its package of the same name has it.
-readonly -A DEBIAN_SERVERS=([nginx]=usr/sbin/nginx [docker-registry]=usr/bin/docker-registry)
+# Program, and where its package has it.
+readonly -A DEBIAN_SERVERS=(
+  [nginx]=usr/sbin/nginx [docker-registry]=usr/bin/docker-registry [promtool]=usr/bin/promtool [amtool]=usr/bin/amtool
+)
+# The package to take if none has the program's name.
+readonly -A DEBIAN_PACKAGES=([promtool]=prometheus [amtool]=prometheus-alertmanager)
 
 # One try: a machine that has no such package has none the next time either. `./dev clean` forgets it.
 debian_servers_ready() { [[ -e $TOOLS/debian-servers ]]; }
@@ -16,13 +20,14 @@ package_candidate() {
 
 # apt verifies signature and digest.
 unpack_server() {
-  local conf=$1 name=$2 dir=$TEMP/server-$2 candidate
-  candidate=$(package_candidate "$conf" "$name")
+  local conf=$1 name=$2 package=$2 dir=$TEMP/server-$2 candidate
+  [[ -n $(package_candidate "$conf" "$package") ]] || package=${DEBIAN_PACKAGES[$name]:-$name}
+  candidate=$(package_candidate "$conf" "$package")
   [[ -n $candidate ]] || return 1
-  say "unpacking $name $candidate from its package (1 to 5 MB)"
+  say "unpacking $name $candidate from its package (1 to 25 MB)"
   mkdir -p "$dir"
-  (cd -- "$dir" && apt-get -c "$conf" -qq download "$name=$candidate") >&2 || return 1
-  dpkg-deb -x "$dir/$name"_*.deb "$dir/root" || return 1
+  (cd -- "$dir" && apt-get -c "$conf" -qq download "$package=$candidate") >&2 || return 1
+  dpkg-deb -x "$dir/$package"_*.deb "$dir/root" || return 1
   server_runs "$dir/root/${DEBIAN_SERVERS[$name]}" || return 1
   publish "$dir/root/${DEBIAN_SERVERS[$name]}" "$name"
 }

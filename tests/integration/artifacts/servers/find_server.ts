@@ -5,8 +5,8 @@
  */
 import { findProgram } from "../../../../bench/find_program.ts";
 
-/** The servers that tests of this folder may need. */
-export type ServerName = "nginx" | "docker-registry";
+/** The programs that tests may need. */
+export type ServerName = "nginx" | "docker-registry" | "promtool" | "amtool";
 
 /** The path of a server, or null. */
 export function findServer(name: ServerName): string | null {
