@@ -17,6 +17,8 @@ import { DeploymentCache } from "./deployments/deployment_cache.ts";
 import { Deployments } from "./deployments/deployments.ts";
 import { Devices } from "./devices/devices.ts";
 import { FleetCache } from "./devices/fleet_cache.ts";
+import { Durations } from "./metrics/durations.ts";
+import type { OperatorState } from "./metrics/monitor.ts";
 import { ReleaseHistory } from "./releases/history.ts";
 import { Releases } from "./releases/releases.ts";
 import { BucketBinder } from "./runtime/bucket_binder.ts";
@@ -47,7 +49,9 @@ export interface OperatorOptions
 export class Operator {
   readonly #context: OperatorContext;
   readonly #informers: RunnableInformer[] = [];
-  readonly #queues: WorkQueue[] = [];
+  readonly #queues = new Map<string, WorkQueue>();
+  readonly #durations: Durations;
+  readonly #deploymentCache: DeploymentCache;
   readonly #keeper: ConnectionKeeper;
   readonly #devices: Devices;
   readonly #deployments: Deployments;
@@ -60,12 +64,14 @@ export class Operator {
     const { log, sliceMs = PACING.sliceMs } = shared;
     const binder = new BucketBinder(bus);
     const time = new BrokerTime(bus, clock);
+    this.#durations = new Durations(time, clock);
     const context: OperatorContext = this.#context = {
       ...shared,
       bucket: (name) => binder.bucket(name),
       space: admin?.space,
       fleet: new FleetCache(clock),
       time,
+      durations: this.#durations,
       interner: new Interner(buckets.fleetSize),
       malformed: new MalformedLog(log, buckets.fleetSize, clock),
       clock,
@@ -80,12 +86,12 @@ export class Operator {
       this.#tasks.onDevice(id);
     };
     this.#devices = new Devices({ ...context, bounds, releases, onPlacement });
-    const deployments = new DeploymentCache(clock);
+    const deployments = this.#deploymentCache = new DeploymentCache(clock);
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules(context);
     recordTicks(context);
-    const isCurrent = () => this.notReady === null;
+    const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({
       bus,
@@ -99,18 +105,30 @@ export class Operator {
     });
   }
 
-  /** Why the caches cannot be relied on, or null if they can. */
-  get notReady(): string | null {
-    if (this.#context.time.watchedSinceMs === null) return "waiting for NATS";
-    return this.#informers.every((informer) => informer.isCurrent) ? null : "reading the fleet";
+  /** For probes and metrics. */
+  get state(): OperatorState {
+    const { fleet, time } = this.#context;
+    const connected = time.watchedSinceMs !== null;
+    return {
+      connected,
+      current: connected && this.#informers.every((informer) => informer.isCurrent),
+      queues: this.#queues,
+      durations: this.#durations,
+      nowMs: time.nowMs(),
+      fleet,
+      deployments: this.#deploymentCache,
+      tasks: this.#tasks,
+      schedules: this.#schedules.byName,
+      buckets: this.#sweeper.usage,
+    };
   }
 
   /** Counters for logs and measurements. */
   get figures(): Readonly<Record<"devices" | "waiting" | "failing" | "malformed", number>> {
     return {
       devices: this.#context.fleet.size,
-      waiting: this.#queues.reduce((sum, queue) => sum + queue.size, 0),
-      failing: this.#queues.reduce((sum, queue) => sum + queue.failing, 0),
+      waiting: this.#queues.values().reduce((sum, queue) => sum + queue.size, 0),
+      failing: this.#queues.values().reduce((sum, queue) => sum + queue.failing, 0),
       malformed: this.#context.malformed.count,
     };
   }
@@ -132,7 +150,11 @@ export class Operator {
       }
       if (!signal.aborted) log.info("caches are synced", this.figures);
       // Only now: a decision based on half-filled caches would be wrong.
-      await Promise.all([...this.#queues.map((queue) => queue.run(signal)), this.#sweeper.run(signal), ...watching]);
+      await Promise.all([
+        ...this.#queues.values().map((queue) => queue.run(signal)),
+        this.#sweeper.run(signal),
+        ...watching,
+      ]);
     } finally {
       unsubscribe();
       await this.#tasks.close();
@@ -140,15 +162,15 @@ export class Operator {
   }
 
   #pause(): void {
-    for (const queue of this.#queues) queue.pause();
+    for (const queue of this.#queues.values()) queue.pause();
   }
 
   #resume(): void {
-    for (const queue of this.#queues) queue.resume();
+    for (const queue of this.#queues.values()) queue.resume();
     for (const controller of [this.#devices, this.#deployments, this.#tasks, this.#schedules]) controller.resync();
   }
 
-  #addQueue(what: string, handle: Reconcile, sliceMs: number): WorkQueue {
+  #addQueue(what: string, reconcile: Reconcile, sliceMs: number): WorkQueue {
     const { clock, log } = this.#context;
     const onError = (key: string, error: unknown) => {
       const { code, retry } = isFleetError(error) ? error : {};
@@ -161,8 +183,9 @@ export class Operator {
       const fields = { [what]: key, code, error: errorText(error) };
       log.state(`reconcile ${what} ${key}`, "cannot reconcile", fields, "error");
     };
+    const handle = this.#durations.timed(what, reconcile);
     const queue = new WorkQueue({ ...PACING, sliceMs, concurrency: RECONCILE_CONCURRENCY, handle, onError, clock });
-    this.#queues.push(queue);
+    this.#queues.set(what, queue);
     return queue;
   }
 }

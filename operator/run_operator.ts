@@ -63,6 +63,7 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, monitor: Monitor,
     const ensure = () => bus.ensureBuckets(buckets.specs, fleetSize, replicas);
     await untilDone("create the buckets", ensure, log, signal);
   }
+  monitor.bus = bus;
   const store = await untilDone("open the resource store", () => openStore({ bus }), log, signal);
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe, fleetSize)),
@@ -79,7 +80,7 @@ async function serve(bus: Bus & BusAdmin, options: RunOptions, monitor: Monitor,
     fleetSize,
     groups: groups.source,
   });
-  using _ = monitor.follow(operator);
+  using _ = monitor.follow(() => operator.state);
   await operator.run(signal);
   log.info("operator stopped");
 }

@@ -26,6 +26,8 @@ interface Site {
   devices: number;
   failed: number;
   readonly silences: Timeline;
+  /** Cached until one of its devices changes; null if they did not fall silent together. */
+  verdict?: SilentSite | null | undefined;
 }
 
 /** Includes `Unknown` devices that have reported before: a restart of NATS erases the heartbeats of silent devices. */
@@ -87,10 +89,11 @@ export class FleetCounts {
 
   /** Sorted by name. */
   silentSites(): SilentSite[] {
-    return [...this.#mostlySilent].flatMap(([name, site]) => {
+    return Array.from(this.#mostlySilent, ([name, site]) => {
+      if (site.verdict !== undefined) return site.verdict;
       const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS);
-      return together !== undefined && isMost(together.count, site) ? [{ ...siteCounts(name, site), together }] : [];
-    }).sort(bySite);
+      return site.verdict = together && isMost(together.count, site) ? { together, ...siteCounts(name, site) } : null;
+    }).filter((site) => site !== null).sort(bySite);
   }
 
   /** The most devices that fell silent within {@link FLEET_SILENT_WINDOW_MS} during this period, and still are. */
@@ -113,6 +116,7 @@ export class FleetCounts {
     const name = metadata.labels?.[SITE_LABEL];
     if (name === undefined) return;
     const site = this.#sites.get(name) ?? { devices: 0, failed: 0, silences: new Timeline() };
+    site.verdict = undefined;
     site.devices += by;
     if (state !== undefined && FAILING_STATES.has(state)) site.failed += by;
     if (silentSinceMs !== undefined) site.silences.add(silentSinceMs, by);

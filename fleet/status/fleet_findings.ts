@@ -65,14 +65,20 @@ function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
   };
 }
 
-function* silence({ counts }: FleetView, nowMs: number): Iterable<Finding> {
+/** The silences that are old enough to be real and new enough to be urgent. */
+export function urgentSilence(counts: FleetView["counts"], nowMs: number) {
   const [fromMs, toMs] = [nowMs - SILENCE_URGENT_FOR_MS, nowMs - SILENCE_URGENT_AFTER_MS];
-  const next = "Each device catches up by itself when it reconnects";
   const sites = counts.silentSites();
   const recent = sites.filter(({ together }) => together.firstMs >= fromMs && together.firstMs <= toMs);
   const burst = counts.largestSilence(fromMs, toMs);
   // One dark site is that site's problem. Several at once, or devices all over, point to the centre.
   const scattered = (burst?.count ?? 0) - recent.reduce((most, { silent }) => Math.max(most, silent), 0);
+  return { sites, recent, burst, scattered };
+}
+
+function* silence({ counts }: FleetView, nowMs: number): Iterable<Finding> {
+  const { burst, recent, scattered, sites } = urgentSilence(counts, nowMs);
+  const next = "Each device catches up by itself when it reconnects";
   const isCentral = burst !== undefined && scattered >= URGENT_DEVICES_MIN &&
     100 * scattered > FLEET_SILENT_PERCENT * counts.devices;
   for (const entry of sites) {

@@ -10,7 +10,7 @@ import {
   SILENCE_URGENT_FOR_MS,
 } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { counted } from "../display/format.ts";
 import { taskAdvice } from "../kinds/task_run.ts";
 import { sameJson } from "../same_json.ts";
@@ -27,7 +27,7 @@ export function taskFindings(view: FleetView, nowMs: number): Finding[] {
 }
 
 /** Active runs, and those that failed recently unless a later run for the same devices has succeeded. */
-export function reportedRuns(view: FleetView, nowMs: number): TaskRun[] {
+export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const endMs = ({ status }: TaskRun) => status?.completedAt === undefined ? Infinity : Date.parse(status.completedAt);
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector];
   const recent = [...view.runs.values()].filter((run) => nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS);
@@ -90,8 +90,18 @@ function* runFindings(run: TaskRun, tally: RunTally | undefined, nowMs: number):
   }
 }
 
+/** A recent skip that nobody asked for, unless a run has started since. */
+export function reportedSkip(
+  { lastRun, lastSkipped }: TaskScheduleStatus,
+  nowMs: number,
+): TaskScheduleStatus["lastSkipped"] {
+  if (lastSkipped === undefined || lastSkipped.reason === "Suspended") return undefined;
+  const { dueAt } = lastSkipped;
+  return dueAt > (lastRun?.dueAt ?? "") && nowMs - Date.parse(dueAt) <= RUN_FAILED_SHOWN_MS ? lastSkipped : undefined;
+}
+
 function* scheduleFindings({ metadata: { name }, spec, status = {} }: TaskSchedule, nowMs: number): Generator<Finding> {
-  const { lastRun, lastSkipped, nextTick } = status;
+  const { nextTick } = status;
   if (spec.suspend || nextTick === undefined) return;
   const common = { subject: `schedule/${name}`, urgent: false, command: `fleetctl describe schedule ${name}` };
   if (nowMs - Date.parse(nextTick) > SCHEDULE_LATE_AFTER_MS) {
@@ -104,10 +114,8 @@ function* scheduleFindings({ metadata: { name }, spec, status = {} }: TaskSchedu
       next: "An operator starts it late, or skips it if too much time has passed",
     };
   }
-  if (lastSkipped === undefined || lastSkipped.reason === "Suspended") return;
-  if (lastSkipped.dueAt <= (lastRun?.dueAt ?? "") || nowMs - Date.parse(lastSkipped.dueAt) > RUN_FAILED_SHOWN_MS) {
-    return;
-  }
+  const lastSkipped = reportedSkip(status, nowMs);
+  if (lastSkipped === undefined) return;
   yield {
     ...common,
     code: "TickSkipped",

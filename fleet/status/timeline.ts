@@ -60,14 +60,22 @@ export class Timeline {
 
   /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
-    const events = [...this].filter(([atMs]) => atMs >= fromMs && atMs <= toMs).sort(([a], [b]) => a - b);
+    const within: number[] = [];
+    this.#bySecond.forEach((_, second) => {
+      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) within.push(second);
+    });
+    // Every scrape comes here, and a typed array sorts several times faster.
+    const seconds = new Float64Array(within).sort();
+    const countAt = (second = NaN) => this.#bySecond.get(second) ?? 0;
     let largest: Burst | undefined;
     let count = 0;
     let start = 0;
-    for (const [lastMs, added] of events) {
-      count += added;
-      while (lastMs - (events[start]?.[0] ?? lastMs) > windowMs) count -= events[start++]?.[1] ?? 0;
-      if (count > (largest?.count ?? 0)) largest = { count, firstMs: events[start]?.[0] ?? lastMs, lastMs };
+    for (const last of seconds) {
+      count += countAt(last);
+      while ((last - (seconds[start] ?? last)) * 1_000 > windowMs) count -= countAt(seconds[start++]);
+      if (count > (largest?.count ?? 0)) {
+        largest = { count, firstMs: (seconds[start] ?? last) * 1_000, lastMs: last * 1_000 };
+      }
     }
     return largest;
   }

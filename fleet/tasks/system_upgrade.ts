@@ -32,8 +32,15 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     for (const [member, expected] of [["runId", runId], ["attemptId", runId], ["deviceId", deviceId]] as const) {
       if (status[member] !== expected) return { kind: "ignored", problem: `${member}: does not match the key` };
     }
-    if (status.phase === "failed") return { kind: "failed", isLate, reason: status.reason, error: failureLine(status) };
-    return status.phase === "succeeded" && isBackOnline(status) ? { kind: "succeeded", isLate } : { kind: "accepted" };
+    const ended = {
+      isLate,
+      durationMs: Date.parse(status.completedAt ?? status.updatedAt) - Date.parse(status.startedAt),
+    };
+    if (status.phase === "failed") {
+      return { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) };
+    }
+    if (status.phase === "succeeded" && isBackOnline(status)) return { kind: "succeeded", ...ended };
+    return { kind: "accepted", isRebooting: status.phase === "rebooting" };
   },
 };
 

@@ -20,14 +20,20 @@ export interface AttemptKey {
   readonly runId: string;
 }
 
+interface Ended {
+  readonly isLate: boolean;
+  /** By the device's clock. */
+  readonly durationMs?: number;
+}
+
 /** What a device's status means for its run. */
 export type TaskResult =
   /** The status is malformed or belongs to another attempt. */
   | { readonly kind: "ignored"; readonly problem: string }
   /** The device is working on the attempt, so its intent must stay. */
-  | { readonly kind: "accepted" }
-  | { readonly kind: "succeeded"; readonly isLate: boolean }
-  | { readonly kind: "failed"; readonly isLate: boolean; readonly reason?: string | undefined; readonly error: string };
+  | { readonly kind: "accepted"; readonly isRebooting?: boolean }
+  | Ended & { readonly kind: "succeeded" }
+  | Ended & { readonly kind: "failed"; readonly reason?: string | undefined; readonly error: string };
 
 export interface TaskWorkload<Status = unknown> {
   /** The member of a run's spec that selects this workload. */

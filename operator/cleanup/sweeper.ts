@@ -20,7 +20,7 @@ import {
   SWEEP_INTERVAL_MS,
 } from "../../contracts/limits.ts";
 import { pause } from "../../lib/async.ts";
-import type { BucketSpace, BusEntry } from "../../lib/bus/port.ts";
+import type { BucketSpace, BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
 import type { OperatorContext } from "../runtime/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
@@ -43,6 +43,8 @@ interface Retry {
 
 /** Decides when each bucket is swept. */
 export class Sweeper {
+  /** Every bucket's size at the last check, including those that are never swept. */
+  readonly usage = new Map<BucketName, BucketUsage>();
   readonly #context: SweeperContext;
   /** Buckets whose routine sweep has not finished. */
   readonly #due = new Set<BucketName>();
@@ -59,7 +61,7 @@ export class Sweeper {
     const { clock, isCurrent } = this.#context;
     while (!signal.aborted) {
       const pauseMs = isCurrent() ? BUCKET_CHECK_INTERVAL_MS : PACING.retry.minMs;
-      await this.check(signal);
+      await Promise.all([this.#measure(), this.check(signal)]);
       await pause(clock, pauseMs, signal);
     }
   }
@@ -91,6 +93,15 @@ export class Sweeper {
         this.#retries.set(bucket, { atMs: clock.monotonicMs() + pauseMs, pauseMs, percent: 100 });
       }
     }
+  }
+
+  async #measure(): Promise<void> {
+    const { isCurrent, space, specs } = this.#context;
+    if (space === undefined || !isCurrent()) return;
+    await Promise.all(specs.map(({ name }) =>
+      // The connection keeper makes the same request, and logs its failure.
+      space.usage(name).then((usage) => this.usage.set(name, usage), () => this.usage.delete(name))
+    ));
   }
 
   async #checkBucket(bucket: BucketName, sweep: Sweep): Promise<void> {

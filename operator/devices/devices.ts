@@ -159,7 +159,11 @@ export class Devices implements DeviceAccess {
     const before = record?.documents[bucket] ?? null;
     if (before?.revision === entry.revision && before.receivedAtMs === entry.receivedAtMs) return;
     const document = holdDocument(bucket, entry, interner);
+    const upgradeBefore = record?.documents[BUCKETS.upgradeStatus]?.value;
     fleet.putDocument(bucket, id, document);
+    if (bucket === BUCKETS.upgradeStatus) {
+      this.#context.durations?.onUpgradeStatus(entry, upgradeBefore, record?.documents[bucket]?.value);
+    }
     malformed.report(bucket, id, document.problem);
     const sharedIdChanged = document.beat !== undefined && fleet.putBeat(id, document.beat);
     // The brake must not wait for this device's turn in the queue.

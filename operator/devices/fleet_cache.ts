@@ -19,6 +19,7 @@ import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import { RecentOutcomes } from "../metrics/recent_outcomes.ts";
 import { RolloutIndex } from "../releases/rollout_index.ts";
 import { Deletions } from "../runtime/deletions.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
@@ -82,6 +83,7 @@ export class FleetCache {
   readonly counts = new ReleaseCounts();
   readonly rollouts = new RolloutIndex();
   readonly fleetCounts = new FleetCounts();
+  readonly recentOutcomes = new RecentOutcomes();
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);
@@ -129,6 +131,7 @@ export class FleetCache {
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);
+    this.recentOutcomes.replace(record.device, device);
     this.#index(record, false);
     record.device = device;
     this.#index(record, true);
@@ -145,6 +148,7 @@ export class FleetCache {
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#record(id);
     this.fleetCounts.replace(record.device, null);
+    this.recentOutcomes.replace(record.device, null);
     this.#index(record, false);
     record.device = null;
     record.deviceProblem = problem;

@@ -12,6 +12,7 @@ import type { Entry, Handlers, Source } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { FleetCache } from "../devices/fleet_cache.ts";
 import type { GroupSource } from "../devices/group_source.ts";
+import type { Durations } from "../metrics/durations.ts";
 import type { WatchedTime } from "./connection_keeper.ts";
 import type { Interner, MalformedLog } from "./documents.ts";
 import type { Reconcile, WorkQueue } from "./work_queue.ts";
@@ -28,6 +29,7 @@ export interface OperatorContext {
   readonly fleet: FleetCache;
   readonly groups: GroupSource;
   readonly time: WatchedTime;
+  readonly durations?: Durations;
   readonly interner: Interner;
   readonly malformed: MalformedLog;
   /** Minimum time between two status writes of one resource. */
@@ -38,6 +40,6 @@ export interface OperatorContext {
   readonly log: Logger;
   /** Registers an informer. Sources are first listed one by one, in the order of registration. */
   readonly inform: <E extends Entry>(source: Source<E>, handlers: Handlers<E>) => void;
-  /** Registers a queue, named `what` in the log. It starts once every informer has synced. */
+  /** Registers a queue under a unique name for logs and metrics. It starts once every informer has synced. */
   readonly queue: (what: string, reconcile: Reconcile) => Queue;
 }

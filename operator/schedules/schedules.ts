@@ -44,6 +44,10 @@ export class Schedules {
     });
   }
 
+  get byName(): ReadonlyMap<string, TaskSchedule> {
+    return this.#schedules;
+  }
+
   /** Enqueues every schedule after an outage. */
   resync(): void {
     for (const name of this.#schedules.keys()) this.#queue.add(name);

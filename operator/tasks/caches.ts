@@ -24,6 +24,10 @@ export class RunCache {
     return this.#byId.get(runId);
   }
 
+  get byId(): ReadonlyMap<string, TaskRun> {
+    return this.#byId;
+  }
+
   get runIds(): Iterable<string> {
     return this.#byId.keys();
   }

@@ -7,7 +7,9 @@ import type { IntentCache, RunCache } from "./caches.ts";
 
 /** Shared by everything in this folder. */
 export interface TaskContext
-  extends InformerOptions, Pick<OperatorContext, "store" | "bucket" | "fleet" | "groups" | "statusWriteIntervalMs"> {
+  extends
+    InformerOptions,
+    Pick<OperatorContext, "store" | "bucket" | "durations" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
   readonly intents: IntentCache;
   /** The broker's clock. */

@@ -6,6 +6,7 @@
 import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { Outcomes } from "../../fleet/history/outcomes.ts";
+import { Timeline } from "../../fleet/status/timeline.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
@@ -121,6 +122,8 @@ export class RunProgress {
   readonly #counts: Readonly<Record<Wave, Counts>>;
   /** Every device of the wave before this index has been released. */
   readonly #cursor: Record<Wave, number>;
+  readonly #rebootingSinceMs = new Map<string, number>();
+  readonly #reboots = new Timeline();
   #latestError: RunError | null = null;
   #lastResultMs = 0;
 
@@ -169,6 +172,7 @@ export class RunProgress {
 
   take(deviceId: string, result: TaskResult, receivedAtMs: number): void {
     if (result.kind === "ignored") return;
+    this.#trackReboot(deviceId, result.kind === "accepted" && result.isRebooting ? receivedAtMs : undefined);
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;
     this.#lastResultMs = Math.max(this.#lastResultMs, receivedAtMs);
     this.#outcomes?.add(deviceId, { ...result, atMs: receivedAtMs });
@@ -195,6 +199,20 @@ export class RunProgress {
   /** Canaries that have not succeeded, in order. */
   get missingCanaries(): string[] {
     return this.#plan.canaries.filter((_, index) => this.#states[index] !== SUCCEEDED);
+  }
+
+  /** How many devices began to reboot before this time, and have not reported since. */
+  rebootingBefore(atMs: number): number {
+    return this.#reboots.size - this.#reboots.countFrom(atMs);
+  }
+
+  #trackReboot(deviceId: string, sinceMs: number | undefined): void {
+    const beforeMs = this.#rebootingSinceMs.get(deviceId);
+    if (beforeMs !== undefined) this.#reboots.add(beforeMs, -1);
+    this.#rebootingSinceMs.delete(deviceId);
+    if (sinceMs === undefined || !this.#index.has(deviceId) || this.hasEnded(deviceId)) return;
+    this.#rebootingSinceMs.set(deviceId, sinceMs);
+    this.#reboots.add(sinceMs, 1);
   }
 
   /** Moves a device forward. @returns whether it moved */

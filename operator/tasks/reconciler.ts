@@ -81,6 +81,10 @@ export class RunReconciler {
     }
   }
 
+  progressOf(runId: string): RunProgress | undefined {
+    return this.#active.get(runId)?.progress;
+  }
+
   /** A plan may be the only trace of a run that was deleted while no operator was running. */
   onPlan(runId: string): void {
     if (this.#context.runs.run(runId) !== undefined) return;
@@ -152,8 +156,11 @@ export class RunReconciler {
       workload: workloadOf(run.spec),
       lateFromMs: expiresAtMs,
       onResult: (deviceId, result, receivedAtMs) => {
+        const hadEnded = progress.hasEnded(deviceId);
         progress.take(deviceId, result, receivedAtMs);
-        if (progress.hasEnded(deviceId)) finished.add(deviceId);
+        if (!progress.hasEnded(deviceId)) return;
+        finished.add(deviceId);
+        if (!hadEnded) this.#context.durations?.onTaskResult(result, receivedAtMs);
       },
     });
     results.watch();

@@ -4,6 +4,8 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { REBOOT_OVERDUE_MS } from "../../contracts/limits.ts";
+import type { TaskRun } from "../../contracts/task_run.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
@@ -53,6 +55,16 @@ export class Tasks {
 
   onDevice(deviceId: string): void {
     this.#reconciler.onDevice(deviceId);
+  }
+
+  /** By UID. */
+  get runs(): ReadonlyMap<string, TaskRun> {
+    return this.#context.runs.byId;
+  }
+
+  /** How many devices of an active run are overdue from their reboot. */
+  notBack(runId: string, nowMs: number): number {
+    return this.#reconciler.progressOf(runId)?.rebootingBefore(nowMs - REBOOT_OVERDUE_MS) ?? 0;
   }
 
   /** Enqueues every run after an outage. */

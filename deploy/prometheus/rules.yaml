@@ -1,0 +1,193 @@
+# Alerting rules for Harmony Fleet, for Prometheus 2.42 or newer. docs/monitoring.md explains the metrics.
+#
+# Every ready operator reports the whole fleet, so the rules take the maximum before they add anything up.
+# keep_firing_for bridges the restart of a single operator, which reports nothing until it has read the fleet.
+groups:
+  - name: harmony-fleet
+    rules:
+      - alert: HarmonyFleetOperatorDown
+        expr: absent(harmony_fleet_operator_ready)
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "No fleet-operator is answering, so nothing new starts and no other alert can fire"
+          command: "systemctl status fleet-operator"
+          runbook: docs/operations/alerts.md#operatordown
+
+      - alert: HarmonyFleetNatsDown
+        expr: max by (job) (harmony_fleet_nats_connected) == 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "No operator can use NATS"
+          command: "journalctl -u fleet-operator"
+          runbook: docs/operations/alerts.md#natsdown
+
+      - alert: HarmonyFleetOperatorNotReady
+        expr: |
+          max by (job) (harmony_fleet_operator_ready) == 0
+          and max by (job) (harmony_fleet_nats_connected) == 1
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "NATS is up, but no operator can read the fleet"
+          command: "journalctl -u fleet-operator"
+          runbook: docs/operations/alerts.md#operatornotready
+
+      - alert: HarmonyFleetDevicesSilent
+        expr: |
+          max by (job) (harmony_fleet_newly_silent_devices) >= 3
+          > 0.05 * sum by (job) (max by (job, liveness) (harmony_fleet_devices))
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} devices fell silent together, and no single site explains it"
+          command: "fleetctl status"
+          runbook: docs/operations/alerts.md#devicessilent
+
+      - alert: HarmonyFleetSiteSilent
+        expr: max by (job) (harmony_fleet_silent_sites) > 0
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Most devices fell silent together at {{ $value }} of the sites"
+          command: "fleetctl status"
+          runbook: docs/operations/alerts.md#sitesilent
+
+      - alert: HarmonyFleetReleaseFailing
+        expr: |
+          max by (job, release) (harmony_fleet_release_recent_devices{outcome="failed"}) >= 3
+          > 0.02 * sum by (job, release) (max by (job, release, outcome) (harmony_fleet_release_recent_devices))
+          and max by (job, release) (harmony_fleet_release_devices{state="pending"}) > 0
+          unless max by (job, release) (harmony_fleet_release_paused) == 1
+          unless max by (job, release) (harmony_fleet_release_held)
+        for: 2m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Release {{ $labels.release }} failed on {{ $value }} devices in an hour and is still spreading"
+          command: "fleetctl release pause {{ $labels.release }}"
+          runbook: docs/operations/alerts.md#releasefailing
+
+      - alert: HarmonyFleetDevicesQuarantined
+        expr: max by (job, release) (harmony_fleet_newly_quarantined_devices) >= 2
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} devices could not restore their previous agent within the last hour"
+          command: "fleetctl status"
+          runbook: docs/operations/alerts.md#devicesquarantined
+
+      - alert: HarmonyFleetRebootsOverdue
+        expr: max by (job, run) (harmony_fleet_run_devices{state="not_back"}) >= 5
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} devices of run {{ $labels.run }} did not come back from the reboot"
+          command: "fleetctl task devices {{ $labels.run }} --phase running"
+          runbook: docs/operations/alerts.md#rebootsoverdue
+
+      - alert: HarmonyFleetDeploymentFailing
+        expr: |
+          max by (job, deployment) (harmony_fleet_deployment_devices{state="failed"}) >= 3
+          > 0.1 * sum by (job, deployment) (max by (job, deployment, state) (harmony_fleet_deployment_devices))
+        for: 15m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $value }} devices cannot run deployment {{ $labels.deployment }}"
+          command: "fleetctl deployment devices {{ $labels.deployment }} --phase failed"
+          runbook: docs/operations/alerts.md#deploymentfailing
+
+      - alert: HarmonyFleetBucketFull
+        expr: max by (job, bucket) (harmony_fleet_bucket_bytes / harmony_fleet_bucket_limit_bytes) > 0.9
+        for: 15m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Bucket {{ $labels.bucket }} is {{ $value | humanizePercentage }} full"
+          command: "journalctl -u fleet-operator"
+          runbook: docs/operations/alerts.md#bucketfull
+
+      - alert: HarmonyFleetCredentialsExpire
+        expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() < 2 * 86400
+        for: 15m
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "A device's credential or certificate expires within 2 days"
+          command: "fleetctl status"
+          runbook: docs/operations/alerts.md#credentialsexpire
+
+      - alert: HarmonyFleetCredentialsExpireSoon
+        expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() >= 2 * 86400 < 14 * 86400
+        for: 1h
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A device's credential or certificate expires within 14 days"
+          command: "fleetctl status"
+          runbook: docs/operations/alerts.md#credentialsexpiresoon
+
+      - alert: HarmonyFleetReleaseHeld
+        expr: max by (job, release, reason) (harmony_fleet_release_held)
+        for: 5m
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Release {{ $labels.release }} has stopped by itself ({{ $labels.reason }})"
+          command: "fleetctl describe release {{ $labels.release }}"
+          runbook: docs/operations/alerts.md#releaseheld
+
+      - alert: HarmonyFleetReleaseStuck
+        expr: |
+          max by (job, release) (harmony_fleet_release_devices{state="pending"}) > 0
+          unless max by (job, release) (harmony_fleet_release_devices{state="upgrading"}) > 0
+          unless max by (job, release) (changes(harmony_fleet_release_devices{state="current"}[5m])) > 0
+          unless max by (job, release) (harmony_fleet_release_awaiting_canaries) == 1
+          unless max by (job, release) (harmony_fleet_release_paused) == 1
+          unless max by (job, release) (harmony_fleet_release_held)
+        for: 1h
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Online devices have waited an hour for release {{ $labels.release }}, and none is upgrading"
+          command: "fleetctl release devices {{ $labels.release }} --phase pending"
+          runbook: docs/operations/alerts.md#releasestuck
+
+      - alert: HarmonyFleetRunFailed
+        expr: max by (job, run, reason) (harmony_fleet_run_failed)
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Run {{ $labels.run }} ended with {{ $labels.reason }}"
+          command: "fleetctl describe task {{ $labels.run }}"
+          runbook: docs/operations/alerts.md#runfailed
+
+      - alert: HarmonyFleetScheduleLate
+        expr: time() - max by (job, schedule) (harmony_fleet_schedule_next_tick_timestamp_seconds) > 15 * 60
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "No operator has handled the tick of schedule {{ $labels.schedule }}"
+          command: "fleetctl describe schedule {{ $labels.schedule }}"
+          runbook: docs/operations/alerts.md#schedulelate
+
+      - alert: HarmonyFleetTickSkipped
+        expr: max by (job, schedule, reason) (harmony_fleet_schedule_skipped)
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Schedule {{ $labels.schedule }} skipped a run ({{ $labels.reason }})"
+          command: "fleetctl describe schedule {{ $labels.schedule }}"
+          runbook: docs/operations/alerts.md#tickskipped
+
+      - alert: HarmonyFleetReconcileFailing
+        expr: max by (job, queue) (harmony_fleet_reconcile_failing) > 0
+        for: 30m
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "An operator keeps failing on keys of its {{ $labels.queue }} queue"
+          command: "journalctl -u fleet-operator"
+          runbook: docs/operations/alerts.md#reconcilefailing

@@ -1,0 +1,213 @@
+# The edges of each rule, and the cases in which it must stay quiet: promtool test rules rules_test.yaml
+# tests/integration/metrics also fires every alert with metrics scraped from a broken fleet.
+rule_files: [rules.yaml]
+tests:
+  - name: a restart is not an outage
+    interval: 1m
+    input_series:
+      - { series: "harmony_fleet_operator_ready", values: 1 stale _x8 1 stale }
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="HarmonyFleetOperatorDown", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="HarmonyFleetOperatorDown", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count by (severity) (ALERTS{alertname="HarmonyFleetOperatorDown", alertstate="firing"})
+        eval_time: 21m
+        exp_samples: [{ labels: '{severity="page"}', value: 1 }]
+
+  - name: one working operator is enough
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_nats_connected{job="fine",instance="a"}', values: 1x10 }
+      - { series: 'harmony_fleet_operator_ready{job="fine",instance="a"}', values: 1x10 }
+      - { series: 'harmony_fleet_nats_connected{job="fine",instance="b"}', values: 0x10 }
+      - { series: 'harmony_fleet_operator_ready{job="fine",instance="b"}', values: 0x10 }
+      - { series: 'harmony_fleet_nats_connected{job="down",instance="a"}', values: 0x10 }
+      - { series: 'harmony_fleet_operator_ready{job="down",instance="a"}', values: 0x10 }
+      - { series: 'harmony_fleet_nats_connected{job="blind",instance="a"}', values: 1x10 }
+      - { series: 'harmony_fleet_operator_ready{job="blind",instance="a"}', values: 0x10 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetNatsDown", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetNatsDown", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{job="down"}', value: 1 }]
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetOperatorNotReady", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetOperatorNotReady", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{job="blind"}', value: 1 }]
+
+  - name: silence takes 3 devices and more than 5% of the fleet, however many operators report it
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_newly_silent_devices{job="few"}', values: 2x1 }
+      - { series: 'harmony_fleet_devices{job="few"}', values: 2x1 }
+      - { series: 'harmony_fleet_newly_silent_devices{job="at"}', values: 3x1 }
+      - { series: 'harmony_fleet_devices{job="at"}', values: 60x1 }
+      - { series: 'harmony_fleet_newly_silent_devices{job="over"}', values: 3x1 }
+      - { series: 'harmony_fleet_devices{job="over"}', values: 59x1 }
+      - { series: 'harmony_fleet_devices{job="over",instance="b"}', values: 59x1 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetDevicesSilent", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: [{ labels: '{job="over"}', value: 1 }]
+
+  - name: an alert outlasts a restart, and resolves 5 minutes after its cause
+    interval: 1m
+    input_series:
+      - { series: "harmony_fleet_silent_sites", values: 1 stale _ 1 0x10 }
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="HarmonyFleetSiteSilent", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{severity="page"}', value: 1 }]
+      - expr: count by (severity) (ALERTS{alertname="HarmonyFleetSiteSilent", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+
+  - name: a failing release pages only while it spreads
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_release_recent_devices{release="over",outcome="failed"}', values: 3x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="over",outcome="succeeded"}', values: 146x5 }
+      - { series: 'harmony_fleet_release_devices{release="over",state="pending"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="at",outcome="failed"}', values: 3x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="at",outcome="succeeded"}', values: 147x5 }
+      - { series: 'harmony_fleet_release_devices{release="at",state="pending"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="few",outcome="failed"}', values: 2x5 }
+      - { series: 'harmony_fleet_release_devices{release="few",state="pending"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="done",outcome="failed"}', values: 3x5 }
+      - { series: 'harmony_fleet_release_devices{release="done",state="pending"}', values: 0x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="paused",outcome="failed"}', values: 3x5 }
+      - { series: 'harmony_fleet_release_devices{release="paused",state="pending"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_paused{release="paused"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_recent_devices{release="held",outcome="failed"}', values: 3x5 }
+      - { series: 'harmony_fleet_release_devices{release="held",state="pending"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_held{release="held",reason="BrakeApplied"}', values: 1x5 }
+    promql_expr_test:
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetReleaseFailing", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetReleaseHeld", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetReleaseHeld", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{release="held"}', value: 1 }]
+    alert_rule_test:
+      - alertname: HarmonyFleetReleaseFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { release: over, severity: page }
+            exp_annotations:
+              summary: Release over failed on 3 devices in an hour and is still spreading
+              command: fleetctl release pause over
+              runbook: docs/operations/alerts.md#releasefailing
+
+  - name: a release is stuck only if nothing explains the wait
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_release_devices{release="stuck",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="busy",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="quick",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="soaking",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="paused",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="held",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="away",state="pending_silent"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="busy",state="upgrading"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="quick",state="current"}', values: 0x30 1x30 }
+      - { series: 'harmony_fleet_release_awaiting_canaries{release="soaking"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_paused{release="paused"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_held{release="held"}', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetReleaseStuck", alertstate="firing"})
+        eval_time: 59m
+        exp_samples: []
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetReleaseStuck", alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{ labels: '{release="stuck"}', value: 1 }]
+
+  - name: single devices wake nobody
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_newly_quarantined_devices{release="one"}', values: 1x1 }
+      - { series: 'harmony_fleet_newly_quarantined_devices{release="two"}', values: 2x1 }
+      - { series: 'harmony_fleet_run_devices{run="four",state="not_back"}', values: 4x1 }
+      - { series: 'harmony_fleet_run_devices{run="five",state="not_back"}', values: 5x1 }
+    promql_expr_test:
+      - expr: count by (release) (ALERTS{alertname="HarmonyFleetDevicesQuarantined", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: [{ labels: '{release="two"}', value: 1 }]
+      - expr: count by (run) (ALERTS{alertname="HarmonyFleetRebootsOverdue", alertstate="firing"})
+        eval_time: 0m
+        exp_samples: [{ labels: '{run="five"}', value: 1 }]
+
+  - name: a deployment must fail on 3 devices and more than 10% of its targets
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_deployment_devices{deployment="few",state="failed"}', values: 2x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="at",state="failed"}', values: 3x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="at",state="ready"}', values: 27x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="failed"}', values: 3x15 }
+      - { series: 'harmony_fleet_deployment_devices{deployment="over",state="ready"}', values: 26x15 }
+    promql_expr_test:
+      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{deployment="over"}', value: 1 }]
+
+  - name: a bucket must stay over 90% although it is swept
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_bucket_bytes{bucket="at"}', values: 90x15 }
+      - { series: 'harmony_fleet_bucket_limit_bytes{bucket="at"}', values: 100x15 }
+      - { series: 'harmony_fleet_bucket_bytes{bucket="over"}', values: 91x15 }
+      - { series: 'harmony_fleet_bucket_limit_bytes{bucket="over"}', values: 100x15 }
+      - { series: 'harmony_fleet_bucket_bytes{bucket="swept"}', values: 99x14 50 }
+      - { series: 'harmony_fleet_bucket_limit_bytes{bucket="swept"}', values: 100x15 }
+    promql_expr_test:
+      - expr: count by (bucket) (ALERTS{alertname="HarmonyFleetBucketFull", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{bucket="over"}', value: 1 }]
+
+  - name: expiring credentials get a ticket first, then a page
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_credentials_expire_timestamp_seconds{job="urgent"}', values: 172799+60x60 }
+      - { series: 'harmony_fleet_credentials_expire_timestamp_seconds{job="soon"}', values: 172800+60x60 }
+      - { series: 'harmony_fleet_credentials_expire_timestamp_seconds{job="later"}', values: 1209600+60x60 }
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetCredentialsExpire", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{job="urgent"}', value: 1 }]
+      - expr: count by (job) (ALERTS{alertname="HarmonyFleetCredentialsExpireSoon", alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{ labels: '{job="soon"}', value: 1 }]
+
+  - name: a tick may be 15 minutes late
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_schedule_next_tick_timestamp_seconds{schedule="nightly"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (schedule) (ALERTS{alertname="HarmonyFleetScheduleLate", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count by (schedule) (ALERTS{alertname="HarmonyFleetScheduleLate", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{ labels: '{schedule="nightly"}', value: 1 }]
+
+  - name: retries get half an hour
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_reconcile_failing{queue="device"}', values: 1x30 }
+      - { series: 'harmony_fleet_reconcile_failing{queue="run"}', values: 1x29 0 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="HarmonyFleetReconcileFailing", alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ labels: '{queue="device"}', value: 1 }]

@@ -1,0 +1,89 @@
+/**
+ * The histograms. Unlike the gauges they cover only what this operator has seen happen: every start reads the old
+ * statuses again, and counting those would look like a burst of upgrades.
+ *
+ * @module
+ */
+import { agentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes } from "../../contracts/codec.ts";
+import type { TaskResult } from "../../fleet/tasks/workload.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { UpgradeStatusReport } from "../devices/device_plan.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { Reconcile } from "../runtime/work_queue.ts";
+import { Histogram } from "./exposition.ts";
+
+type Report = Pick<UpgradeStatusReport, "attemptId" | "phase" | "rolledBack"> | null | undefined;
+
+export class Durations {
+  readonly #time: WatchedTime;
+  readonly #clock: Clock;
+  readonly #upgrade = new Histogram(
+    "upgrade_duration_seconds",
+    "Time from the start of an agent upgrade to its end, by the device's clock.",
+    "outcome",
+    [1, 5, 15, 60, 180, 600, 1_800],
+  ).declare("complete", "failed", "rolled_back", "quarantined");
+  readonly #gap = new Histogram(
+    "agent_gap_seconds",
+    "Time from stopping the agent to the end of its upgrade, by the device's clock.",
+    "outcome",
+    [0.5, 1, 2, 5, 15, 60, 300],
+  ).declare("complete", "rolled_back");
+  readonly #systemUpgrade = new Histogram(
+    "system_upgrade_duration_seconds",
+    "Time from the start of a system upgrade to its end, by the device's clock.",
+    "outcome",
+    [30, 120, 300, 900, 1_800, 3_600, 14_400],
+  ).declare("succeeded", "failed");
+  readonly #reconcile = new Histogram(
+    "reconcile_duration_seconds",
+    "Time that this operator took to reconcile one key.",
+    "queue",
+    [0.001, 0.005, 0.025, 0.1, 0.5, 1, 5],
+  );
+
+  constructor(time: WatchedTime, clock: Clock) {
+    this.#time = time;
+    this.#clock = clock;
+  }
+
+  timed(queue: string, reconcile: Reconcile): Reconcile {
+    this.#reconcile.declare(queue);
+    return (key) => {
+      const startMs = this.#clock.monotonicMs();
+      return reconcile(key).finally(() => this.#reconcile.observe(queue, this.#clock.monotonicMs() - startMs));
+    };
+  }
+
+  /** Takes every upgrade status, with what was cached before and after it. */
+  onUpgradeStatus(entry: BusEntry, before: Report, after: Report): void {
+    if (after?.attemptId === undefined || !isTerminalPhase(after.phase) || !this.#isNew(entry.receivedAtMs)) return;
+    // An agent may publish its last status again.
+    if (before?.attemptId === after.attemptId && isTerminalPhase(before.phase)) return;
+    // Decoding once more per upgrade is cheaper than caching these times for every device.
+    const status = decodeBytes(agentUpgradeStatus, entry.value, documentMaxBytes(BUCKETS.upgradeStatus));
+    const outcome = after.phase === "rollback-failed" ? "quarantined" : after.rolledBack ? "rolled_back" : after.phase;
+    const endMs = Date.parse(status.transitions.at(-1)?.at ?? status.updatedAt);
+    const stopping = status.transitions.find(({ phase }) => phase === "stopping");
+    this.#upgrade.observe(outcome, endMs - Date.parse(status.startedAt));
+    if (stopping !== undefined) this.#gap.observe(outcome, endMs - Date.parse(stopping.at));
+  }
+
+  /** Takes the result that ends a device's part in a run. */
+  onTaskResult(result: TaskResult, receivedAtMs: number): void {
+    if ("durationMs" in result && this.#isNew(receivedAtMs)) {
+      this.#systemUpgrade.observe(result.kind, result.durationMs);
+    }
+  }
+
+  render(): string {
+    return [this.#upgrade, this.#gap, this.#systemUpgrade, this.#reconcile].map((each) => each.render()).join("");
+  }
+
+  #isNew(receivedAtMs: number): boolean {
+    return receivedAtMs >= (this.#time.watchedSinceMs ?? Infinity);
+  }
+}

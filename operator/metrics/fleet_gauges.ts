@@ -1,0 +1,173 @@
+/**
+ * The gauges that describe the fleet. They follow from stored documents alone, so every ready operator reports the same
+ * values, however long it has been running. Labels are resource names and words from closed lists, never devices.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { BucketName } from "../../contracts/buckets.ts";
+import { isTerminalRun } from "../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
+import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
+import type { BucketUsage } from "../../lib/bus/port.ts";
+import type { DeploymentCache } from "../deployments/deployment_cache.ts";
+import type { FleetCache } from "../devices/fleet_cache.ts";
+import type { Tasks } from "../tasks/tasks.ts";
+import { gauge, type Sample } from "./exposition.ts";
+
+export interface FleetState {
+  /** The broker's clock. */
+  readonly nowMs: number;
+  readonly fleet: FleetCache;
+  readonly deployments: Pick<DeploymentCache, "counts" | "deployments">;
+  readonly tasks: Pick<Tasks, "notBack" | "runs">;
+  readonly schedules: ReadonlyMap<string, TaskSchedule>;
+  readonly buckets: ReadonlyMap<BucketName, BucketUsage>;
+}
+
+export function fleetGauges(state: FleetState): string[] {
+  return [devices, releases, deployments, runs, schedules, buckets].flatMap((gauges) => gauges(state));
+}
+
+function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
+  const { recent, scattered } = urgentSilence(counts, nowMs);
+  return [
+    gauge(
+      "devices",
+      "Devices by liveness.",
+      Object.entries(counts.byLiveness).map(([liveness, count]) => [{ liveness: liveness.toLowerCase() }, count]),
+    ),
+    gauge(
+      "newly_silent_devices",
+      "Devices that recently fell silent together, beyond those of one site.",
+      Math.max(0, scattered),
+    ),
+    gauge("silent_sites", "Sites where most devices recently fell silent together.", recent.length),
+    gauge(
+      "credentials_expire_timestamp_seconds",
+      "The earliest expiry of a credential or certificate among online devices.",
+      seconds(counts.credentialsExpireAtMs),
+    ),
+  ];
+}
+
+function releases({ fleet, nowMs }: FleetState): string[] {
+  const { counts, fleetCounts, recentOutcomes: recent } = fleet;
+  const active = [...fleet.releases].filter(({ metadata }) => counts.countsOf(metadata.name).targets > 0);
+  const each = (samples: (name: string, release: AgentRelease) => Sample[]) =>
+    active.flatMap((release) => samples(release.metadata.name, release));
+  return [
+    gauge(
+      "release_devices",
+      "A release's targets by state.",
+      each((release) => {
+        const { pending, rolledBack, targets: _, ...others } = counts.countsOf(release);
+        const silent = fleetCounts.pendingSilentOf(release);
+        return byState({ release }, {
+          ...others,
+          rolled_back: rolledBack,
+          pending: pending - silent,
+          pending_silent: silent,
+        });
+      }),
+    ),
+    gauge(
+      "release_recent_devices",
+      "Targets on which a release ended within the last hour.",
+      each((release) =>
+        (["succeeded", "failed"] as const).map((
+          outcome,
+        ) => [{ release, outcome }, recent[outcome].count(release, nowMs)])
+      ),
+    ),
+    gauge(
+      "newly_quarantined_devices",
+      "Devices quarantined within the last hour, by the release that caused it.",
+      recent.quarantined.releases.map((release) => [{ release }, recent.quarantined.count(release, nowMs)]),
+    ),
+    gauge("release_paused", "Whether a release is paused.", each((release, { spec }) => [[{ release }, spec.paused]])),
+    gauge(
+      "release_awaiting_canaries",
+      "Whether a release's canaries have yet to pass.",
+      each((
+        release,
+        { status },
+      ) => [[{ release }, status?.rollout !== undefined && status.rollout.openedAt === undefined]]),
+    ),
+    gauge(
+      "release_held",
+      "1 for a release that a canary or the brake has stopped.",
+      each((release, { status }) => withReason({ release }, status?.rollout?.hold)),
+    ),
+  ];
+}
+
+function deployments({ deployments: { counts, deployments } }: FleetState): string[] {
+  const samples = [...deployments].flatMap(({ generation, name, uid }) => {
+    const { targets, ...states } = counts.countsOf(uid, generation);
+    return targets === 0 ? [] : byState({ deployment: name }, states);
+  });
+  return [gauge("deployment_devices", "A deployment's targets by state.", samples)];
+}
+
+function runs({ nowMs, tasks }: FleetState): string[] {
+  const reported = reportedRuns(tasks, nowMs);
+  const targets = reported.flatMap(({ metadata: { name, uid }, status }) => {
+    if (status === undefined || isTerminalRun(status.phase)) return [];
+    const { failed, released, succeeded, targets } = status;
+    const notBack = tasks.notBack(uid, nowMs);
+    const running = Math.max(0, released - succeeded - failed - notBack);
+    return byState({ run: name }, {
+      waiting: targets - released,
+      released: running,
+      not_back: notBack,
+      succeeded,
+      failed,
+    });
+  });
+  const failures = reported.flatMap(({ metadata, status }) =>
+    status?.phase === "Failed" ? withReason({ run: metadata.name }, status) : []
+  );
+  return [
+    gauge("run_devices", "An active run's targets by state.", targets),
+    gauge("run_failed", "1 for a run that failed recently, until one for the same devices succeeds.", failures),
+  ];
+}
+
+function schedules({ nowMs, schedules }: FleetState): string[] {
+  const active = [...schedules].filter(([, { spec, status }]) => !spec.suspend && status?.nextTick !== undefined);
+  return [
+    gauge(
+      "schedule_next_tick_timestamp_seconds",
+      "A schedule's first tick that has been neither run nor skipped.",
+      active.map(([schedule, { status }]) => [{ schedule }, seconds(status?.nextTick)]),
+    ),
+    gauge(
+      "schedule_skipped",
+      "1 for a schedule that recently skipped a run and has started none since.",
+      active.flatMap(([schedule, { status = {} }]) => withReason({ schedule }, reportedSkip(status, nowMs))),
+    ),
+  ];
+}
+
+function buckets({ buckets }: FleetState): string[] {
+  const each = (member: keyof BucketUsage) =>
+    Array.from(buckets, ([bucket, usage]): Sample => [{ bucket }, usage[member]]);
+  return [
+    gauge("bucket_bytes", "The space that a bucket uses.", each("usedBytes")),
+    gauge("bucket_limit_bytes", "The size at which a bucket refuses writes.", each("maxBytes")),
+  ];
+}
+
+function byState(labels: Sample[0], counts: Readonly<Record<string, number>>): Sample[] {
+  return Object.entries(counts).map(([state, count]) => [{ ...labels, state }, count]);
+}
+
+function withReason(labels: Sample[0], problem: { readonly reason?: string } | undefined): Sample[] {
+  return problem === undefined ? [] : [[{ ...labels, reason: problem.reason ?? "Unknown" }, 1]];
+}
+
+function seconds(at: string | number | undefined): number | undefined {
+  return at === undefined ? undefined : new Date(at).getTime() / 1_000;
+}

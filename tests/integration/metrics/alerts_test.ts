@@ -1,0 +1,224 @@
+/**
+ * Breaks a fleet on a real NATS server in one way for each alert, and gives the operator's metrics to promtool. Nobody
+ * waits for an hour: the broken fleet is scraped as it would be at each of the following minutes.
+ *
+ * @module
+ */
+import { assert, assertEquals } from "@std/assert";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { readFleetView } from "../../../fleet/status/read_view.ts";
+import { statusReport } from "../../../fleet/status/report.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { busFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import { scriptedGroups } from "../../fakes/scripted_groups.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
+import { testWith } from "../artifacts/servers/find_server.ts";
+import { assertFiring, RULES, runTool } from "./promtool.ts";
+import { ScrapedFleet } from "./scraped_fleet.ts";
+
+const MINUTE_MS = 60_000;
+const DAY_MS = 86_400_000;
+const IMPATIENT = { bounds: { heartbeatIntervalMs: 10, staleAfterMs: 100, lostAfterMs: 100 } };
+/** `fleetctl status` cannot look inside an operator. */
+const WITHOUT_FINDING = ["OperatorDown", "NatsDown", "OperatorNotReady", "ReconcileFailing"];
+const tested = new Set<string>();
+
+function fires(alert: string, minutes: number, when: string, breakFleet: (fleet: ScrapedFleet) => Promise<void>): void {
+  tested.add(alert);
+  testWith("promtool", `${alert} fires when ${when}`, async (promtool) => {
+    await using fleet = await ScrapedFleet.open();
+    await breakFleet(fleet);
+    const startMs = Date.now();
+    await assertFiring(promtool, startMs, await fleet.scrapeEachMinute(minutes), [alert]);
+    if (WITHOUT_FINDING.includes(alert)) return;
+    const { bus, store } = fleet.world;
+    const { view } = await readFleetView(busFleet(bus, store, Date.now, bus.space));
+    const finding = statusReport(view, startMs + minutes * MINUTE_MS).findings.find(({ code }) =>
+      alert.startsWith(code)
+    );
+    assertEquals(finding?.urgent, RULES.get(alert)?.labels.severity === "page", "fleetctl status must agree");
+  });
+}
+
+fires("OperatorDown", 10, "the operator no longer answers", async (fleet) => {
+  await fleet.startOperator();
+  await fleet.stopListening();
+});
+
+fires("NatsDown", 5, "the server is killed", async (fleet) => {
+  await fleet.startOperator();
+  await fleet.until({ operator_ready: 1 });
+  await fleet.server.kill9();
+  await fleet.until({ nats_connected: 0 });
+});
+
+fires("OperatorNotReady", 10, "the store cannot be watched", async (fleet) => {
+  await fleet.startOperator({ store: await storeWithout("watch", fleet) });
+  await fleet.until({ nats_connected: 1 });
+});
+
+fires("DevicesSilent", 11, "devices everywhere stop sending heartbeats", async (fleet) => {
+  await fleet.addIdleDevices(3);
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'devices{liveness="stale"}': 3 });
+});
+
+fires("SiteSilent", 11, "the devices of one site do", async (fleet) => {
+  await fleet.addIdleDevices(3, { site: "harbour" });
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'devices{liveness="stale"}': 3 });
+});
+
+fires("ReleaseFailing", 2, "too few devices fail for the brake, and more are waiting", async (fleet) => {
+  await fleet.addDevices(30);
+  await fleet.addIdleDevices(1);
+  await fleet.world.release("stable");
+  await fleet.startOperator();
+  await fleet.world.untilRelease("stable", { current: 30 });
+  await fleet.addDevices(3, "rolled-back");
+  await fleet.until({ 'release_devices{release="stable",state="rolled_back"}': 3 });
+});
+
+fires("DevicesQuarantined", 0, "rollbacks fail", async (fleet) => {
+  await fleet.addDevices(2, "rollback-failed");
+  await fleet.world.release("stable");
+  await fleet.startOperator();
+  await fleet.until({ 'newly_quarantined_devices{release="stable"}': 2 });
+});
+
+fires("ReleaseHeld", 61, "a canary fails", async (fleet) => {
+  await fleet.addDevices(1, "rolled-back", { canary: "true" });
+  await fleet.addDevices(1);
+  await fleet.world.release("stable");
+  await fleet.startOperator();
+  await fleet.until({ 'release_held{release="stable",reason="CanaryFailed"}': 1 });
+});
+
+fires("ReleaseHeld", 5, "the brake applies", async (fleet) => {
+  await fleet.addDevices(3, "rolled-back");
+  await fleet.addIdleDevices(1);
+  await fleet.world.release("stable");
+  await fleet.startOperator();
+  await fleet.until({ 'release_held{release="stable",reason="BrakeApplied"}': 1 });
+});
+
+fires("ReleaseStuck", 61, "an online device never starts", async (fleet) => {
+  await fleet.addIdleDevices(1);
+  await fleet.world.release("stable");
+  await fleet.startOperator();
+  await fleet.world.until(
+    "AgentRelease",
+    "stable",
+    ({ status }) => status?.targets === 1 && !!status.rollout?.openedAt,
+  );
+  await fleet.until({
+    'release_devices{release="stable",state="pending"}': 1,
+    'release_awaiting_canaries{release="stable"}': 0,
+  });
+});
+
+fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id, { outcome: () => "failed" });
+  await fleet.world.deployment("web");
+  await fleet.startOperator();
+  await fleet.world.untilDeployment("web", { failed: 3 });
+});
+
+fires("RebootsOverdue", 21, "devices do not come back", async (fleet) => {
+  const devices = await fleet.addIdleDevices(6);
+  await fleet.startOperator();
+  const report = await fleet.startRun("patch", 6);
+  for (const { id } of devices) await report(id, "rebooting");
+  await report("device-0", "succeeded");
+  await fleet.until({ 'run_devices{run="patch",state="succeeded"}': 1 });
+  await fleet.until({ 'run_devices{run="patch",state="not_back"}': 0 }, 15);
+  await fleet.until({ 'run_devices{run="patch",state="not_back"}': 5 }, 21);
+});
+
+fires("RunFailed", 0, "a run failed before the operator restarted", async (fleet) => {
+  await fleet.addIdleDevices(1);
+  const stop = await fleet.startOperator();
+  await (await fleet.startRun("patch", 1))("device-0", "failed");
+  await fleet.world.until("TaskRun", "patch", ({ status }) => status?.phase === "Failed");
+  await stop();
+  await fleet.startOperator();
+  await fleet.until({ 'run_failed{run="patch",reason="DevicesFailed"}': 1 });
+});
+
+fires("BucketFull", 15, "a bucket is too small", async (fleet) => {
+  const { bus } = fleet.world;
+  const specs = BUCKET_SPECS.map((spec) =>
+    spec.name === BUCKETS.deviceGroups ? { ...spec, baseBytes: 0, bytesPerDevice: 20 } : spec
+  );
+  await bus.ensureBuckets(specs, 1_000, 1);
+  const groups = await bus.bucket(BUCKETS.deviceGroups);
+  for (let index = 0; (await bus.space.usage(groups.name)).usedBytes <= 18_000; index++) {
+    await groups.put(`device-${index}`, new Uint8Array(500));
+  }
+  await fleet.startOperator({ buckets: { specs, fleetSize: 1_000, replicas: 1 } });
+  await fleet.until({ 'bucket_limit_bytes{bucket="device-groups"}': 20_000 });
+});
+
+for (const [alert, days] of [["CredentialsExpire", 1.5], ["CredentialsExpireSoon", 10]] as const) {
+  fires(alert, 60, `a device has ${days} days left`, async (fleet) => {
+    const [device] = await fleet.addIdleDevices(2);
+    const atMs = new Date().setUTCMilliseconds(0) + days * DAY_MS;
+    await device?.heartbeat({ vitals: { freeBytes: {}, credentialsExpireAt: new Date(atMs).toISOString() } });
+    await fleet.startOperator();
+    await fleet.until({ credentials_expire_timestamp_seconds: atMs / 1_000 });
+  });
+}
+
+fires("ScheduleLate", 22, "the store refuses the operator's writes", async (fleet) => {
+  await addSchedule(fleet, { tickInMs: 5 * MINUTE_MS, ageMs: 0 });
+  const stop = await fleet.startOperator();
+  await fleet.world.until("TaskSchedule", "nightly", ({ status }) => status?.nextTick !== undefined);
+  await stop();
+  await fleet.startOperator({ store: await storeWithout("replaceStatus", fleet) });
+  await fleet.until({ operator_ready: 1 });
+});
+
+fires("TickSkipped", 0, "no operator ran at the tick", async (fleet) => {
+  await addSchedule(fleet, { tickInMs: -DAY_MS / 2, ageMs: DAY_MS });
+  await fleet.startOperator();
+  await fleet.until({ 'schedule_skipped{schedule="nightly",reason="TooLate"}': 1 });
+});
+
+fires("ReconcileFailing", 30, "the group source is down", async (fleet) => {
+  await fleet.addIdleDevices(1);
+  await fleet.startOperator({ groups: scriptedGroups(() => Promise.reject(new Error("the directory is down"))) });
+  await fleet.until({ 'reconcile_failing{queue="device"}': 1 });
+});
+
+Deno.test("every alert has a fleet that fires it", () => {
+  assertEquals([...tested].sort(), [...RULES.keys()].sort());
+});
+
+testWith("promtool", "a healthy fleet fires nothing, and its metrics pass promtool's lint", async (promtool) => {
+  await using fleet = await ScrapedFleet.open();
+  await fleet.addDevices(3);
+  await fleet.world.release("stable");
+  await addSchedule(fleet, { tickInMs: DAY_MS / 2, ageMs: 0 });
+  await fleet.startOperator();
+  await fleet.world.untilRelease("stable", { current: 3 });
+  await assertFiring(promtool, Date.now(), await fleet.scrapeEachMinute(61), []);
+  await runTool(promtool, ["check", "metrics"], await fleet.scrape());
+});
+
+async function storeWithout(method: "replaceStatus" | "watch", { world }: ScrapedFleet): Promise<EmbeddedStore> {
+  const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources));
+  store[method] = () => {
+    throw new Error("permission denied");
+  };
+  return store;
+}
+
+async function addSchedule(
+  { world }: ScrapedFleet,
+  { ageMs, tickInMs }: Record<"ageMs" | "tickInMs", number>,
+): Promise<void> {
+  const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - ageMs });
+  const at = new Date(Date.now() + tickInMs).toISOString().slice(11, 16);
+  const spec = { schedule: { daily: { at } }, template: runSpec() };
+  assert((await store.create("TaskSchedule", { name: "nightly", labels: {}, spec })).ok);
+}
