@@ -46,3 +46,5 @@ export const TOKEN_WAIT_MS = 2 * SECOND_MS;
 export const TOKEN_RETRY_MIN_MS = 5 * SECOND_MS;
 /** Ceiling of later pauses, and the interval between renewals while logins fail, in ms: it spares the issuer. */
 export const TOKEN_RETRY_MAX_MS = 5 * MINUTE_MS;
+/** How long renewals may fail before a device reports it, in ms. In a large fleet some request has always just failed. */
+export const TOKEN_RENEWAL_GRACE_MS = 10 * MINUTE_MS;

@@ -8,6 +8,7 @@ import { decodeBytes, integer, object, text } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import {
   SECRET_FILE_MAX_BYTES,
+  TOKEN_RENEWAL_GRACE_MS,
   TOKEN_RETRY_MAX_MS,
   TOKEN_RETRY_MIN_MS,
   TOKEN_WAIT_MS,
@@ -58,6 +59,8 @@ export class TokenKeeper implements TokenSource, Disposable {
   #reuseUntilMs = -Infinity;
   /** Why the last renewal failed. */
   #problem: string | null = null;
+  /** Until then, failed renewals are no cause for alarm. A process that has never renewed gets no such time. */
+  #graceUntilMs = -Infinity;
 
   constructor(options: TokenKeeperOptions) {
     const { clock, random } = this.#options = options;
@@ -70,10 +73,12 @@ export class TokenKeeper implements TokenSource, Disposable {
     return this.#token.value;
   }
 
-  /** When the device will be locked out, in ms since the epoch; null while renewals succeed. */
+  /** When the device will be locked out, in ms since the epoch; null unless renewals keep failing. */
   get lockoutMs(): number | null {
-    if (this.#problem === null || this.token === "") return null;
-    return this.#options.clock.nowMs() + this.#leftMs();
+    const { clock } = this.#options;
+    if (this.#problem === null || this.token === "" || clock.monotonicMs() < this.#graceUntilMs) return null;
+    // Whole seconds: the two clocks jitter, and the operator rewrites the device's status for each new value.
+    return Math.floor((clock.nowMs() + this.#leftMs()) / 1_000) * 1_000;
   }
 
   async beforeLogin(): Promise<void> {
@@ -123,11 +128,14 @@ export class TokenKeeper implements TokenSource, Disposable {
       this.#token = { value, expiresMs: askedMs + lifetimeMs };
       this.#dueMs = askedMs + lifetimeMs * (RENEW_FROM + (RENEW_UNTIL - RENEW_FROM) * random());
       this.#problem = null;
+      this.#graceUntilMs = Infinity;
       this.#backoff.reset();
       log.state("token", "got an access token");
       await this.#save();
     } catch (error) {
       this.#problem = errorText(error);
+      const graceMs = Math.min(TOKEN_RENEWAL_GRACE_MS, this.#leftMs() / 2);
+      this.#graceUntilMs = Math.min(this.#graceUntilMs, clock.monotonicMs() + graceMs);
       this.#dueMs = clock.monotonicMs() + this.#backoff.nextMs();
       if (this.#closing.signal.aborted) return;
       log.state("token", "cannot renew the access token", { error: this.#problem }, "warn");

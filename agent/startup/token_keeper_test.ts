@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { TOKEN_RETRY_MAX_MS, TOKEN_WAIT_MS } from "../../contracts/limits.ts";
+import { TOKEN_RENEWAL_GRACE_MS, TOKEN_RETRY_MAX_MS, TOKEN_WAIT_MS } from "../../contracts/limits.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger as log } from "../../lib/log.ts";
@@ -64,6 +64,20 @@ Deno.test("while the issuer is down, the token is used until it expires and the 
   issuer.isDown = false;
   await clock.advance(TOKEN_RETRY_MAX_MS);
   assertEquals([keeper.token, keeper.lockoutMs], ["token-2", null]);
+});
+
+Deno.test("a brief failure to renew announces no lockout", async () => {
+  const { clock, issuer, start } = await device();
+  using keeper = start();
+  const expiresMs = clock.nowMs() + LIFETIME_MS;
+  await attempt(keeper);
+  keeper.onLogin();
+  issuer.isDown = true;
+  await attempt(keeper);
+  await clock.advance(TOKEN_RENEWAL_GRACE_MS - 1);
+  assertEquals(keeper.lockoutMs, null);
+  await clock.advance(1);
+  assertEquals(keeper.lockoutMs, expiresMs);
 });
 
 Deno.test("a slow issuer delays a login only briefly", async () => {
