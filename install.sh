@@ -19,6 +19,7 @@ AGENT_LINK=/usr/local/bin/fleet-agent
 UPDATER_LINK=/usr/local/sbin/fleet-updater
 DENO=$LIBRARY/deno
 ACCOUNT=fleet-agent
+PROGRAMS='fleet-agent fleet-updater'
 TEMP=.harmony-install
 
 EXIT_BUSY=4
@@ -38,6 +39,7 @@ usage() {
 usage: install.sh [--from DIR|URL] --device-id ID --nats-server URL [OPTIONS]     set up or repair a device
        install.sh [--from DIR|URL] [OPTIONS]                                      upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
+       install.sh --control-plane --host NAME [OPTIONS]                           set up or upgrade the control plane
 
 Verifies a release against its SHA256SUMS, creates the fleet-agent user, directories, configuration, units and links,
 starts the updater and the agent, and waits until the agent is READY. It is safe to run again.
@@ -56,11 +58,19 @@ configuration (any of these rewrites the whole configuration; omit them all to k
   --nats-user NAME           log in as this user, with --nats-password-file FILE
   --token-file FILE          log in with a token
   --creds-file FILE          log in with a NATS credentials file
+  --zitadel-key FILE         log in with a service user's key, with --zitadel-url URL and --zitadel-project ID
   --ca-file FILE             extra CA certificates (PEM) for NATS
   --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts
   --podman                   let the agent run deployments with rootless Podman
   --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
   --updater-config FILE      a complete updater.json
+
+control plane (NATS, operator and auth callout on this machine; options are remembered):
+  --host NAME                name or address at which devices reach this machine
+  --nats-binary FILE         nats-server 2.10 or newer (default: the installed one, then PATH)
+  --zitadel-url URL          admit devices with tokens from this issuer, with --zitadel-project ID
+  --fleet-size N, --admin NAME, --listen ADDRESS, --port N, --tls-cert FILE, --tls-key FILE, --tls-ca FILE
+                             see fleetctl nats init --help
 
 other:
   --dry-run                  show what would change, without changing it
@@ -98,7 +108,8 @@ parse() {
   root='' from='' sums_sha256='' form=auto deno_given='' arch='' action=install
   switch_agent=no dry=no start=yes live=no purge=no interrupted=no
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
-  podman='' agent_config='' updater_config=''
+  podman='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
+  control=no nats_binary='' init_options=''
   while [ $# -gt 0 ]; do
     case $1 in
       --dry-run) dry=yes ;;
@@ -107,6 +118,7 @@ parse() {
       --switch-agent) switch_agent=yes ;;
       --podman) podman=yes ;;
       --uninstall) action=uninstall ;;
+      --control-plane) control=yes ;;
       --purge) purge=yes ;;
       -h | --help) usage && exit 0 ;;
       --*=*)
@@ -118,7 +130,8 @@ parse() {
         ;;
       --from | --sums-sha256 | --form | --deno | --root | --arch | --device-id | --nats-server | --nats-user | \
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
-        --updater-config)
+        --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
+        --admin | --listen | --port | --tls-cert | --tls-key | --tls-ca)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -152,8 +165,16 @@ parse_value() {
     --artifact-ca-file) artifact_ca_file=$2 ;;
     --agent-config) agent_config=$2 ;;
     --updater-config) updater_config=$2 ;;
+    --zitadel-key) zitadel_key=$2 ;;
+    --zitadel-url) zitadel_url=${2%/} ;;
+    --zitadel-project) zitadel_project=$2 ;;
+    --nats-binary) nats_binary=$2 ;;
+    *) for_init "$1" "$2" ;;
   esac
 }
+
+# Collects an option for fleetctl nats init, one word per line.
+for_init() { [ -z "$2" ] || init_options=$(printf '%s\n' "$init_options" "$1" "$2"); }
 
 # matches TEXT PATTERN: whether TEXT is one line that matches PATTERN in full.
 matches() {
@@ -179,13 +200,21 @@ check_command_line() {
   fi
   configured=no
   [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman" ] || configured=yes
-  [ -z "$agent_config$updater_config" ] || configured=yes
+  [ -z "$agent_config$updater_config$zitadel_key" ] || configured=yes
+  if [ "$control" = yes ]; then
+    [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
+    for_init --zitadel-url "$zitadel_url"
+    for_init --zitadel-project "$zitadel_project"
+    return 0
+  fi
+  [ -z "$nats_binary$init_options" ] || usage_error "the control plane's options require --control-plane"
+  [ -z "$zitadel_url$zitadel_project" ] || [ -n "$zitadel_key" ] || usage_error '--zitadel-url and --zitadel-project need --zitadel-key'
   [ "$configured" = no ] || check_configuration
 }
 
 check_configuration() {
   for check_file in "$password_file" "$token_file" "$creds_file" "$ca_file" "$artifact_ca_file" "$agent_config" \
-    "$updater_config"; do
+    "$updater_config" "$zitadel_key"; do
     [ -z "$check_file" ] || { [ -r "$check_file" ] && [ ! -d "$check_file" ]; } || die "cannot read $check_file"
   done
   if [ -z "$agent_config" ] || [ -z "$updater_config" ]; then
@@ -194,7 +223,7 @@ check_configuration() {
       usage_error "--device-id: \"$device_id\" must be 1 to 63 of a-z, 0-9 and -, with a letter or digit at both ends"
   fi
   if [ -n "$agent_config" ]; then
-    [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman" ] ||
+    [ -z "$servers$user$password_file$token_file$creds_file$ca_file$podman$zitadel_key" ] ||
       usage_error '--agent-config cannot be combined with the NATS and Podman options'
     return 0
   fi
@@ -210,6 +239,16 @@ check_configuration() {
   else
     [ -z "$password_file" ] || usage_error '--nats-password-file needs --nats-user'
   fi
+  [ -z "$zitadel_key" ] || check_zitadel
+}
+
+check_zitadel() {
+  [ "$check_logins" = 0 ] || usage_error '--zitadel-key cannot be combined with --nats-user, --token-file or --creds-file'
+  matches "$zitadel_url" '(https://[A-Za-z0-9._-]+|http://(127\.0\.0\.1|localhost))(:[0-9]{1,5})?(/[A-Za-z0-9._/-]*)?' ||
+    usage_error '--zitadel-key needs --zitadel-url, such as https://id.example.com'
+  matches "$zitadel_project" '[A-Za-z0-9._-]{1,63}' || usage_error "--zitadel-key needs --zitadel-project with the project's ID"
+  # Without NUL bytes, UTF-16 matches too.
+  tr -d '\000' <"$zitadel_key" | grep -q '"userId"' || die "cannot use $zitadel_key: it is not a service user's JSON key"
 }
 
 # ---- The system ----
@@ -371,11 +410,11 @@ choose_form() {
       form=script
       choose_hint='; --form compiled works only with 4 KiB pages, so not on a Raspberry Pi 5'
     fi
-    [ -n "$(release_digest "bin/$arch/fleet-updater")" ] || form=script
+    [ -n "$(release_digest "bin/$arch/${PROGRAMS#* }")" ] || form=script
   fi
   programs=bin/$arch
   [ "$form" = compiled ] || programs=bin/script
-  for choose_program in fleet-agent fleet-updater; do
+  for choose_program in $PROGRAMS; do
     [ -n "$(release_digest "$programs/$choose_program")" ] ||
       die "cannot use $from: it has no $form build of $choose_program for $arch$choose_hint"
   done
@@ -621,7 +660,7 @@ install() {
     ask_condition "$updater_now"
     require_idle
   fi
-  put_account
+  put_account "$ACCOUNT" "$STATE/home" 'Harmony Fleet agent'
   try_agents
   put_directories
   put_programs
@@ -746,16 +785,17 @@ try_agent() {
   check_version "fleet-agent $1" "$try_code"
 }
 
+# put_account NAME HOME COMMENT
 put_account() {
   [ "$live" = yes ] || return 0
-  if ! getent group "$ACCOUNT" >/dev/null; then
-    changed "create the group $ACCOUNT"
-    [ "$dry" = yes ] || groupadd --system "$ACCOUNT"
+  if ! getent group "$1" >/dev/null; then
+    changed "create the group $1"
+    [ "$dry" = yes ] || groupadd --system "$1"
   fi
-  if ! getent passwd "$ACCOUNT" >/dev/null; then
-    changed "create the user $ACCOUNT"
-    [ "$dry" = yes ] || useradd --system --gid "$ACCOUNT" --home-dir "$STATE/home" --no-create-home \
-      --shell /usr/sbin/nologin --comment 'Harmony Fleet agent' "$ACCOUNT"
+  if ! getent passwd "$1" >/dev/null; then
+    changed "create the user $1"
+    [ "$dry" = yes ] || useradd --system --gid "$1" --home-dir "$2" --no-create-home \
+      --shell /usr/sbin/nologin --comment "$3" "$1"
   fi
 }
 
@@ -791,6 +831,7 @@ put_configuration() {
   put_secret "$password_file" nats-password
   put_secret "$token_file" nats-token
   put_secret "$creds_file" nats.creds
+  put_secret "$zitadel_key" zitadel-key.json
   [ -z "$ca_file" ] || put_setting "$ca_file" ca.pem agent
   [ -z "$artifact_ca_file" ] || put_setting "$artifact_ca_file" artifact-ca.pem updater
   put_document "$agent_config" agent.json agent agent_document
@@ -862,6 +903,8 @@ agent_document() {
   [ -z "$creds_file" ] || printf ',\n    "credentialsFile": "%s"' "$CONFIG/nats.creds"
   [ -z "$ca_file" ] || printf ',\n    "caFile": "%s"' "$CONFIG/ca.pem"
   printf '\n  }'
+  [ -z "$zitadel_key" ] || printf ',\n  "identity": { "issuer": "%s", "projectId": "%s", "keyFile": "%s" }' \
+    "$zitadel_url" "$zitadel_project" "$CONFIG/zitadel-key.json"
   [ -z "$podman" ] || printf ',\n  "podman": { "enabled": true }'
   printf '\n}\n'
 }
@@ -1066,9 +1109,9 @@ revert_agent() {
 settle() {
   undo=:
   rm -f -- "$root$DENO.previous" "$root$updater_path.previous"
-  # Keep old JSON files, but not old secrets.
+  # Keep old configuration files, but not old secrets.
   for settle_name in $settings; do
-    case $settle_name in *.json) ;; *) rm -f -- "$root$CONFIG/$settle_name.previous" ;; esac
+    case $settle_name in agent.json | updater.json) ;; *) rm -f -- "$root$CONFIG/$settle_name.previous" ;; esac
   done
 }
 
@@ -1213,6 +1256,13 @@ main() {
   parse "$@"
   check_system
   take_lock
+  if [ "$control" = yes ]; then
+    open_release
+    fetch_verified control-plane.sh "$work/control-plane.sh"
+    # shellcheck source=/dev/null
+    . "$work/control-plane.sh"
+    action=control_$action
+  fi
   "$action"
 }
 

@@ -77,6 +77,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
     // The runtime shows NO_COLOR to everybody; LOG_* are asked for by the package for YAML.
     permissions: [
       "--allow-read",
+      "--allow-write",
       "--allow-net",
       `--allow-env=FLEETCTL_*,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],

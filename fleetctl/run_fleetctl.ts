@@ -18,6 +18,7 @@ import { addDescribe } from "./commands/describe.ts";
 import { addDevice } from "./commands/device.ts";
 import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
+import { addNats } from "./commands/nats.ts";
 import { addRelease } from "./commands/release.ts";
 import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
@@ -45,6 +46,7 @@ const COMMANDS = [
   addTask,
   addSchedule,
   addArtifact,
+  addNats,
 ];
 
 const DESCRIPTION = `Manage a fleet of devices. A fleet has these kinds of resources:

@@ -76,6 +76,7 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
     await runOperator({
       config,
       observe: observe ? (line) => print(`${line}\n`) : undefined,
+      observeOnHold: (line) => print(`${line}\n`),
       connect: (ending) => connect(config, log, ending),
       log,
     }, signal);

@@ -16,6 +16,7 @@ import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
 import { observing } from "./runtime/observe.ts";
+import { untilHeld, waitOutHold } from "./runtime/restore_hold.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
 /** The program's dependencies and settings. */
@@ -23,6 +24,8 @@ export interface RunOptions {
   readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "metrics" | "replicas">;
   /** Turns on observe mode, and receives each write instead of NATS. */
   readonly observe?: ((line: string) => void) | undefined;
+  /** Receives each write while a restore keeps the operator in observe mode. */
+  readonly observeOnHold?: (line: string) => void;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
   readonly connect: (signal: AbortSignal) => Promise<Bus & BusAdmin>;
   readonly log: Logger;
@@ -45,7 +48,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
       if (kind === "closed") lifetime.abort();
     });
     try {
-      await serve(bus, options, monitor, AbortSignal.any([signal, lifetime.signal]));
+      await serveOrHold(bus, options, monitor, AbortSignal.any([signal, lifetime.signal]));
     } catch (error) {
       if (signal.aborted || !lifetime.signal.aborted) throw error;
     } finally {
@@ -56,17 +59,55 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
   }
 }
 
-async function serve(bus: Bus & BusAdmin, options: RunOptions, monitor: Monitor, signal: AbortSignal): Promise<void> {
+/** Starts over whenever a restore puts the operator on hold, or the hold ends. */
+async function serveOrHold(
+  bus: Bus & BusAdmin,
+  options: RunOptions,
+  monitor: Monitor,
+  signal: AbortSignal,
+): Promise<void> {
+  const { config: { fleetSize, replicas }, log, observeOnHold = () => {} } = options;
+  if (options.observe !== undefined) return await serve(bus, bus, options, monitor, signal);
+  while (!signal.aborted) {
+    const hold = await untilDone("reach JetStream", () => bus.restoreHold(), log, signal);
+    const changed = new AbortController();
+    const until = AbortSignal.any([signal, changed.signal]);
+    const unlessChanged = (error: unknown) => {
+      if (error !== changed.signal.reason) throw error;
+    };
+    if (hold === "none") {
+      await serve(bus, untilHeld(bus, () => changed.abort()), options, monitor, until).catch(unlessChanged);
+      continue;
+    }
+    log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
+    await Promise.all([
+      waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), until).finally(() =>
+        changed.abort()
+      ),
+      // With a monitor of its own, so that an operator on hold does not report itself ready.
+      hold === "restored" &&
+      serve(bus, bus, { ...options, observe: observeOnHold }, new Monitor(), until).catch(unlessChanged),
+    ]).finally(() => changed.abort());
+  }
+}
+
+async function serve(
+  bus: Bus,
+  admin: BusAdmin,
+  options: RunOptions,
+  monitor: Monitor,
+  signal: AbortSignal,
+): Promise<void> {
   const { config: { bounds, fleetSize, groups, replicas }, log, observe } = options;
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
   if (observe === undefined) {
-    const ensure = () => bus.ensureBuckets(buckets.specs, fleetSize, replicas);
+    const ensure = () => admin.ensureBuckets(buckets.specs, fleetSize, replicas);
     await untilDone("create the buckets", ensure, log, signal);
   }
   monitor.bus = bus;
   const store = await untilDone("open the resource store", () => openStore({ bus }), log, signal);
   const operator = new Operator({
-    ...(observe === undefined ? { bus, store, admin: bus } : observing({ bus, store }, observe, fleetSize)),
+    ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, fleetSize, log }) : deviceSpecGroups,
     bounds,

@@ -12,9 +12,10 @@ import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { recordingStore } from "../../fleet/history/release_changes.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { onAbort } from "../../lib/async.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { printable } from "../../lib/printable.ts";
-import type { OnMalformed } from "../connection/open_fleet.ts";
+import { type OnMalformed, openBus } from "../connection/open_fleet.ts";
 import {
   type ConnectionFlags,
   type ConnectionSettings,
@@ -73,6 +74,20 @@ export class CommandRunner {
   /** Like {@link connected}, for a command that treats an interrupt as its normal end. */
   untilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
     return this.#withFleet((context) => command(options, context, this.world.signal));
+  }
+
+  /** Runs a command on the server itself, whose buckets may not exist. */
+  onServer(command: (core: BusCore) => Promise<void>): Promise<void> {
+    return this.interruptible(async () => {
+      this.settings = await this.world.resolveConnection(this.#flags());
+      const bus = await openBus(this.settings);
+      try {
+        if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
+        await command(bus.core);
+      } finally {
+        await bus.close();
+      }
+    });
   }
 
   /** On an interrupt, abandons the work and throws the signal's reason. */

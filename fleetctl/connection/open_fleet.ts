@@ -23,6 +23,7 @@ import { openStore } from "../../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
+import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
 import {
   decodeEntry,
@@ -40,8 +41,8 @@ import type { ConnectionSettings } from "./settings.ts";
 /** Called for each stored resource that cannot be decoded. */
 export type OnMalformed = (kind: ResourceKind, name: string, problem: string) => void;
 
-/** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH`; `E_BUS_NO_BUCKET` if the operator has never run */
-export async function openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess> {
+/** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH` */
+export function openBus(settings: ConnectionSettings): Promise<NatsBus> {
   const { servers, auth, caFile, timeoutMs } = settings;
   const bounds = {
     // --timeout covers all servers together.
@@ -50,7 +51,12 @@ export async function openFleet(settings: ConnectionSettings, onMalformed: OnMal
     leaderWaitMs: Math.min(timeoutMs, LEADER_WAIT_MS),
   };
   const tls = caFile === undefined ? undefined : { caFile };
-  const bus = await connectBus(defined({ servers, name: "fleetctl", auth, tls, bounds }));
+  return connectBus(defined({ servers, name: "fleetctl", auth, tls, bounds }));
+}
+
+/** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH`; `E_BUS_NO_BUCKET` if the operator has never run */
+export async function openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess> {
+  const bus = await openBus(settings);
   try {
     // A task's deadline counts from its creation time, which must not depend on this machine's clock.
     const skewMs = await bus.clockSkewMs() ?? 0;

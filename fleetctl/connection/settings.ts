@@ -119,7 +119,7 @@ function serversOf(flags: ConnectionFlags, environment: Environment, config: Con
   return parseServers([DEFAULT_SERVER], "the default");
 }
 
-function parseServers(lists: readonly string[], from: string) {
+export function parseServers(lists: readonly string[], from: string) {
   const servers = lists.flatMap((item) => item.split(/[\s,]+/)).filter(Boolean).map((item) => serverUrl(item, from));
   if (servers.length === 0 || servers.length > NATS_SERVERS_MAX) {
     throw usageError(`${from}: expected 1 to ${NATS_SERVERS_MAX} servers, got ${servers.length}`);

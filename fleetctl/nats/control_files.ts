@@ -72,7 +72,10 @@ export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: numbe
   const trusted = await writeCertificates(folder, plan, nowMs);
   writeServerConfigs(folder, plan);
   writeClientConfigs(folder, plan, folder.write(CA_FILE, trusted));
-  for (const name of folder.list("admins")) if (!plan.admin.includes(name)) folder.remove(`admins/${name}`);
+  for (const name of folder.list("admins")) {
+    const isGenerated = folder.read(`admins/${name}/fleetctl.json`)?.includes(adminUser(name));
+    if (isGenerated && !plan.admin.includes(name)) folder.remove(`admins/${name}`);
+  }
 }
 
 export function writeServerConfigs(folder: Folder, plan: Plan): void {

@@ -87,7 +87,7 @@ export class Folder {
     try {
       return read(join(this.path, name));
     } catch (error) {
-      if (error instanceof Deno.errors.NotFound) return null;
+      if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return null;
       throw this.unusable(name, error);
     }
   }

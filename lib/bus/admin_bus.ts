@@ -11,6 +11,7 @@ import {
   type StreamConfig,
 } from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../contracts/limits.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
@@ -18,8 +19,9 @@ import { apiError, busError } from "./bus_error.ts";
 import { connectBus } from "./connect.ts";
 import { NatsBus } from "./nats_bus.ts";
 import type { BusOptions } from "./nats_settings.ts";
-import type { BucketSpace, BusAdmin } from "./port.ts";
+import type { BucketSpace, BusAdmin, RestoreHold } from "./port.ts";
 import { republishSettings } from "./republish.ts";
+import { readRestoreHold } from "./restore_hold.ts";
 
 type Setting = keyof StreamConfig;
 
@@ -37,6 +39,12 @@ export class AdminBus extends NatsBus implements BusAdmin {
 
   constructor(bus: NatsBus) {
     super(bus.core);
+  }
+
+  restoreHold(): Promise<RestoreHold> {
+    return readRestoreHold(this.core).catch((error) =>
+      isFleetError(error, "E_BUS_AUTH") ? "none" : Promise.reject(error)
+    );
   }
 
   /** Compares every bucket before changing any, so a conflict in one leaves all of them untouched. */

@@ -129,9 +129,14 @@ export interface BucketSpace {
   purge(bucket: BucketName, entry: EntryVersion): Promise<boolean>;
 }
 
+/** Whether a restore holds operators back: `restoring` until it has finished, then `restored` until someone resumes. */
+export type RestoreHold = "none" | "restoring" | "restored";
+
 /** What only the operator may do. */
 export interface BusAdmin {
   readonly space: BucketSpace;
+  /** `none` also for a login that may not ask, as those of earlier releases may not. */
+  restoreHold(): Promise<RestoreHold>;
   /**
    * Creates missing buckets and updates the configuration of existing ones. A bucket shrinks only if that leaves it room.
    *

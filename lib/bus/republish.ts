@@ -22,6 +22,11 @@ const FOLLOWED: Partial<Record<BucketName, (deviceId: string) => string>> = {
   [BUCKETS.systemUpgradeIntent]: systemUpgradeFilter,
 };
 
+/** Whether devices act on what the bucket holds. */
+export function isFollowed(bucket: BucketName): boolean {
+  return bucket in FOLLOWED;
+}
+
 /**
  * Marks a stream that republishes: a limit on its consumers' idle time that nobody else would choose, and its spelling
  * in the server's errors. Agents in the field look for this value, so it must never change.

@@ -47,14 +47,21 @@ interface IssuerRequest {
   readonly caFile: string | undefined;
   /** Makes it a POST. */
   readonly form?: Readonly<Record<string, string>>;
+  /** Makes it a POST to the management API. */
+  readonly api?: { readonly token: string; readonly json: object };
 }
 
 /** Follows no redirects. @throws {Error} unless a whole response arrives within the limits */
-export function askIssuer({ url, caFile, form }: IssuerRequest, signal: AbortSignal): Promise<IssuerResponse> {
+export function askIssuer({ url, caFile, form, api }: IssuerRequest, signal: AbortSignal): Promise<IssuerResponse> {
   return withDeadline(ISSUER_TIMEOUT_MS, "reach the issuer", async (signal) => {
     using client = url.startsWith("https:") ? createClient(url, trustedAuthorities(caFile)) : Deno.createHttpClient({});
     const post = form === undefined ? {} : { method: "POST", body: new URLSearchParams(form) };
-    const { body, headers, status } = await fetch(url, { ...post, client, signal, redirect: "manual" });
+    const call = api && {
+      method: "POST",
+      headers: { "authorization": `Bearer ${api.token}`, "content-type": "application/json" },
+      body: JSON.stringify(api.json),
+    };
+    const { body, headers, status } = await fetch(url, { ...post, ...call, client, signal, redirect: "manual" });
     const chunks = [];
     let sizeBytes = 0;
     for await (const chunk of body ?? []) {

@@ -84,6 +84,10 @@ export class DyingBus implements Bus, BusAdmin {
     return await work();
   }
 
+  restoreHold() {
+    return this.#bus.restoreHold();
+  }
+
   async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
     await this.#alive(() => this.#bus.ensureBuckets(specs, fleetSize, replicas));
   }

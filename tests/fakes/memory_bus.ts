@@ -184,6 +184,10 @@ export class MemoryBus implements Bus, BusAdmin, MemoryConnection {
     return Promise.resolve();
   }
 
+  restoreHold() {
+    return Promise.resolve("none" as const);
+  }
+
   async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, _replicas: number): Promise<void> {
     await this.answer("ensure buckets", "read", () => {
       for (const spec of specs) {

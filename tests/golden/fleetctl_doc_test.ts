@@ -21,6 +21,7 @@ const PAGES = [
   "/tasks",
   "/schedules",
   "/artifacts",
+  "/nats",
   "/advice",
   "/scripting",
   "/status",
@@ -69,6 +70,8 @@ Deno.test("docs/fleetctl.md names every command, option, count and exit code", a
     "schedule resume",
     "artifact push",
     "artifact inspect",
+    "device enroll",
+    ...["init", "check", "backup", "restore", "resume"].map((command) => `nats ${command}`),
   ];
   for (const command of [...commands, ...more]) {
     assert(DOC.includes(`fleetctl ${command}`), command);

@@ -28,6 +28,7 @@ export class TestIssuer implements AsyncDisposable {
   lifetimeS = 12 * 3_600;
   /** While set, it answers every request. */
   fault: (() => Response | Promise<Response>) | undefined;
+  otherRoutes: (request: Request, body: string) => Response = () => new Response(null, { status: 404 });
   readonly served = { tokens: 0, keySets: 0 };
   /** The users that have the device role. */
   readonly devices = new Set<string>();
@@ -106,7 +107,8 @@ export class TestIssuer implements AsyncDisposable {
   }
 
   async #answer(request: Request): Promise<Response> {
-    const form = new URLSearchParams(await request.text().catch(() => ""));
+    const body = await request.text().catch(() => "");
+    const form = new URLSearchParams(body);
     if (this.fault !== undefined) return await this.fault();
     switch (new URL(request.url).pathname) {
       case "/.well-known/openid-configuration":
@@ -119,7 +121,7 @@ export class TestIssuer implements AsyncDisposable {
           Response.json({ error: "invalid_grant", error_description: errorText(error) }, { status: 400 })
         );
       default:
-        return new Response(null, { status: 404 });
+        return this.otherRoutes(request, body);
     }
   }
 

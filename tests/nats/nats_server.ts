@@ -123,8 +123,9 @@ class ServerProcess implements NatsServer {
   async #readyPort(pid: number): Promise<number | null> {
     try {
       const ports = JSON.parse(await Deno.readTextFile(`${this.directory}/ports/nats-server_${pid}.ports`));
-      const port = Number(new URL(ports.nats[0]).port);
-      const conn = await Deno.connect({ hostname: "127.0.0.1", port });
+      const url = new URL(ports.nats[0]);
+      const port = Number(url.port);
+      const conn = await Deno.connect({ hostname: url.hostname.startsWith("127.") ? url.hostname : "127.0.0.1", port });
       try {
         return await conn.read(new Uint8Array(4_096)) === null ? null : port;
       } finally {

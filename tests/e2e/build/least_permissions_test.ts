@@ -149,6 +149,7 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
     );
     await assertLeast("fleetctl", async (permissions) => {
       const lines = [["get", "devices"], ["apply", "--dry-run", "-f", file], ["--help"], ["artifact", "inspect", url]];
+      lines.push(["nats", "init", "--host", "localhost", "--dir", `${tls.directory}/${crypto.randomUUID()}`]);
       for (const args of lines) {
         const { code, out, err } = await world.run(args, { permissions, env: proxied });
         if (code !== 0 || out === "") return `${args.join(" ")}: ${code}: ${err}`;

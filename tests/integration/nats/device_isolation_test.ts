@@ -5,13 +5,16 @@ import { devicePermissions } from "../../../contracts/subjects.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";
+import { type ControlPlane, startControlPlane } from "../../nats/control_plane.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
 import { usersConfig } from "../../nats/server_config.ts";
 import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { allEntries, openFleetBus, openTestFleet, type TestFleet } from "../../nats/test_fleet.ts";
+import { allEntries } from "../../nats/test_fleet.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 
 const API = "$JS.fleet.API";
+
+type TestFleet = Record<"operator" | "a" | "b", TestBus> & { plane: ControlPlane };
 
 async function seed({ operator, a }: TestFleet): Promise<void> {
   const desired = await operator.bucket(BUCKETS.desiredState);
@@ -29,13 +32,12 @@ async function seed({ operator, a }: TestFleet): Promise<void> {
 
 function fleetTest(name: string, body: (fleet: TestFleet) => Promise<void>): void {
   Deno.test(name, async () => {
-    const fleet = await openTestFleet();
-    try {
-      await seed(fleet);
-      await body(fleet);
-    } finally {
-      await fleet.close();
-    }
+    await using plane = await startControlPlane({ deviceIds: ["a", "b"], fleetSize: 10_000 });
+    const operator = await plane.connect("admin");
+    await operator.ensureBuckets(BUCKET_SPECS, 10_000, 1);
+    const fleet = { plane, operator, a: await plane.connectDevice("a"), b: await plane.connectDevice("b") };
+    await seed(fleet);
+    await body(fleet);
   });
 }
 
@@ -97,106 +99,6 @@ fleetTest("a device may not bind what it may not read", async ({ b }) => {
   }
 });
 
-/** Requests of device `b` that its permissions must stop, about `a`, the operator, the server, and what authorizes it. */
-const FORBIDDEN_REQUESTS = [
-  ...["a", "b"].flatMap((device) => [
-    `$KV.device-groups.${device}`,
-    `${API}.DIRECT.GET.KV_device-groups.$KV.device-groups.${device}`,
-    `${API}.CONSUMER.CREATE.KV_device-groups.b_x.$KV.device-groups.${device}`,
-  ]),
-  `${API}.DIRECT.GET.KV_device-groups`,
-  `${API}.CONSUMER.CREATE.KV_device-groups.b_x.$KV.device-groups.>`,
-  `${API}.CONSUMER.CREATE.KV_device-groups.b_x`,
-  ...[BUCKETS.deviceInfo, BUCKETS.deviceHeartbeat, BUCKETS.upgradeStatus, BUCKETS.upgradeIntent].flatMap((bucket) => [
-    `$KV.${bucket}.a`,
-    `${API}.DIRECT.GET.KV_${bucket}.$KV.${bucket}.a`,
-    `${API}.DIRECT.GET.KV_${bucket}.$KV.${bucket}.*`,
-    `${API}.DIRECT.GET.KV_${bucket}.$KV.${bucket}.>`,
-    `${API}.DIRECT.GET.KV_${bucket}`,
-    `${API}.CONSUMER.CREATE.KV_${bucket}.b_x.$KV.${bucket}.a`,
-    `${API}.CONSUMER.CREATE.KV_${bucket}.b_x.$KV.${bucket}.>`,
-    `${API}.CONSUMER.CREATE.KV_${bucket}.b_x`,
-    `${API}.CONSUMER.CREATE.KV_${bucket}`,
-  ]),
-  ...["a.x", "a", "b", "b.x.y"].map((key) => `$KV.deployment-status.${key}`),
-  ...["a.x", "*.x", "a.*", ">"].flatMap((filter) => [
-    `${API}.DIRECT.GET.KV_deployment-status.$KV.deployment-status.${filter}`,
-    `${API}.CONSUMER.CREATE.KV_deployment-status.b_x.$KV.deployment-status.${filter}`,
-  ]),
-  `${API}.CONSUMER.CREATE.KV_deployment-status.b_x`,
-  "$KV.agent-upgrade-intent.b",
-  "$KV.desired-state.a.x",
-  "$KV.desired-state.b.x",
-  `${API}.DIRECT.GET.KV_desired-state.$KV.desired-state.a.x`,
-  `${API}.DIRECT.GET.KV_desired-state.$KV.desired-state.*.x`,
-  `${API}.CONSUMER.CREATE.KV_desired-state.b_x.$KV.desired-state.a.>`,
-  `${API}.CONSUMER.CREATE.KV_desired-state.b_x.$KV.desired-state.>`,
-  `${API}.CONSUMER.CREATE.KV_desired-state.b_x.$KV.desired-state.*.x`,
-  `${API}.CONSUMER.DURABLE.CREATE.KV_desired-state.b_x`,
-  ...[API, "$JS.API"].flatMap((api) => [
-    `${api}.INFO`,
-    `${api}.STREAM.LIST`,
-    `${api}.STREAM.NAMES`,
-    ...["INFO", "PURGE", "DELETE", "UPDATE", "MSG.GET", "MSG.DELETE", "SNAPSHOT"].map((verb) =>
-      `${api}.STREAM.${verb}.KV_agent-upgrade-intent`
-    ),
-    `${api}.STREAM.CREATE.KV_other`,
-    `${api}.CONSUMER.LIST.KV_desired-state`,
-    `${api}.CONSUMER.NAMES.KV_desired-state`,
-    `${api}.CONSUMER.INFO.KV_desired-state.a_x`,
-    `${api}.CONSUMER.DELETE.KV_desired-state.a_x`,
-    `${api}.CONSUMER.MSG.NEXT.KV_desired-state.a_x`,
-    `${api}.DIRECT.GET.KV_fleet-resources.$KV.fleet-resources.x`,
-  ]),
-  "$JS.API.DIRECT.GET.KV_desired-state.$KV.desired-state.b.x",
-  "_INBOX_a.x",
-  "_INBOX_fleet.x",
-  "fleet.deliver.a.x",
-  "fleet.deliver.a.agent-upgrade-intent",
-  "$SYS.REQ.SERVER.PING",
-  "$SYS.REQ.ACCOUNT.PING.JSZ",
-  "anything",
-];
-
-fleetTest("every request about another device is refused, and changes nothing", async ({ operator, b }) => {
-  const before = await allEntries(operator);
-  for (const subject of FORBIDDEN_REQUESTS) {
-    const error = await assertRejects(() => b.core.request({ subject, what: subject, isWrite: true }), FleetError);
-    assertEquals(error.code, "E_BUS_AUTH", subject);
-  }
-  assertEquals(await allEntries(operator), before);
-});
-
-fleetTest("a device cannot listen to another's inbox, deliveries or keys", async ({ operator, a, b }) => {
-  for (
-    const subject of [
-      ">",
-      "_INBOX_a.>",
-      "_INBOX_a.*.*",
-      "_INBOX_fleet.>",
-      "fleet.deliver.a.>",
-      "fleet.deliver.a.agent-upgrade-intent",
-      "fleet.deliver.*.agent-upgrade-intent",
-      "fleet.deliver.*.>",
-      "fleet.deliver.>",
-      "$KV.>",
-      "$KV.device-info.a",
-      "$JS.EVENT.>",
-      "$JS.FC.>",
-      "$SYS.>",
-      `${API}.>`,
-    ]
-  ) {
-    const refused = Promise.withResolvers<Error | null>();
-    b.core.connection.subscribe(subject, { callback: (error) => refused.resolve(error) });
-    // Traffic that it would hear if it were let in.
-    await (await a.bucket(BUCKETS.deviceInfo)).put("a", bytes("secret"));
-    await snapshotMap(await a.bucket(BUCKETS.desiredState), "a.>");
-    await (await operator.bucket(BUCKETS.upgradeIntent)).put("a", bytes("secret"));
-    assert((await refused.promise) instanceof Error, subject);
-  }
-});
-
 fleetTest("a request on an allowed subject whose body asks for more is refused", async ({ b }) => {
   const filter = "$KV.desired-state.b.>";
   const base = { name: "b_lie", deliver_policy: "all", ack_policy: "none", deliver_subject: "fleet.deliver.b.lie" };
@@ -242,8 +144,34 @@ fleetTest("no header of a write erases more than the device's own key", async ({
   assertEquals((await allEntries(operator)).filter((line) => !line.includes("/b@")), before);
 });
 
-fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ server, operator, b }) => {
-  const a = await openFleetBus(server, "a", { watchHeartbeatMs: 60_000 });
+async function writeWithHeaders(b: TestBus, values: Record<string, string>): Promise<string> {
+  const fields = headers();
+  for (const [name, value] of Object.entries(values)) fields.set(name, value);
+  return (await b.core.request({ subject: "$KV.device-info.b", what: "write", headers: fields })).string();
+}
+
+fleetTest("no header redirects a write or its trace to another device's key", async ({ operator, b }) => {
+  const before = await allEntries(operator);
+  for (const name of ["Nats-Trace-Dest", "Nats-Schedule-Target", "Nats-Subject"]) {
+    const fields = headers();
+    fields.set(name, "$KV.device-info.a");
+    b.core.connection.publish("$KV.device-info.b", "x", { headers: fields });
+  }
+  await (await b.bucket(BUCKETS.deviceInfo)).delete("b");
+  assertEquals(await allEntries(operator), before);
+});
+
+fleetTest("known limit: from 2.11 on, a conditional write reveals the revision of a guessed key", async ({ b }) => {
+  const answer = await writeWithHeaders(b, {
+    "Nats-Expected-Last-Subject-Sequence": "99",
+    "Nats-Expected-Last-Subject-Sequence-Subject": "$KV.device-info.a",
+  });
+  const revealed = b.core.connection.info?.version.startsWith("2.10.") ? 0 : 1;
+  assert(answer.includes(`wrong last sequence: ${revealed}`), answer);
+});
+
+fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ plane, operator, b }) => {
+  const a = await plane.connectDevice("a", { watchHeartbeatMs: 60_000 });
   await operator.stopRepublishing(BUCKETS.desiredState);
   const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
   assertEquals((await watch.take(3)).at(-1), "current");

@@ -17,6 +17,7 @@ import { INTERRUPTIONS } from "./interruptions.ts";
 import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
+import { PRODUCTION_GUIDE } from "./production.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
 import { UPGRADES } from "./upgrades.ts";
@@ -30,6 +31,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...FORMS,
   ...AGES,
   ...INSTALLATION,
+  PRODUCTION_GUIDE,
   ...INTERRUPTIONS,
   ...FAULTS,
   ...CLOCKS,

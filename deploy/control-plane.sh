@@ -1,0 +1,192 @@
+# shellcheck shell=sh disable=SC2034,SC2154 # shares its variables with install.sh
+# The steps of `install.sh --control-plane`. install.sh verifies this file and sources it.
+#
+# `fleetctl nats init` makes all configuration. This file adds programs, users and units, in directories of their own,
+# so that one machine can be both the control plane and a device.
+
+LIBRARY=/usr/lib/harmony-control
+STATE=/var/lib/harmony-control
+CONFIG=/etc/harmony-control
+DENO=$LIBRARY/deno
+PROGRAMS='fleet-operator fleetctl'
+FLEETCTL=/usr/local/bin/fleetctl
+# In starting order. Each has a user of the same name.
+SERVICES='fleet-nats fleet-callout fleet-operator'
+# A server with a large store takes a while to open it.
+CONTROL_READY_SECONDS=60
+
+control_install() {
+  check_systemd
+  choose_nats
+  choose_form
+  stage_control_programs
+  # Finds invalid options before anything has changed.
+  nats_init --dry-run
+  [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
+    usage_error '--control-plane sets up one machine; for a cluster, use fleetctl nats init'
+  put_directory "$CONFIG" 755 root:root
+  put_directory "$STATE" 755 root:root
+  [ "$dry" = yes ] || nats_init
+  while read -r init_line; do changed "${init_line#* }"; done <"$work/init"
+  put_control_programs
+  services='fleet-nats fleet-operator'
+  if [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; then services=$SERVICES; fi
+  for service in $services; do put_service "$service"; done
+  put_directory "$STATE/nats-1" 700 fleet-nats:fleet-nats
+  if may_start; then start_services; fi
+  if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
+  if may_start; then wait_for_control_plane; fi
+}
+
+# The installed server comes before PATH, so that a rerun never downgrades it.
+choose_nats() {
+  [ -n "$nats_binary" ] || [ ! -x "$root$LIBRARY/nats-server" ] || nats_binary=$root$LIBRARY/nats-server
+  [ -n "$nats_binary" ] || nats_binary=$(command -v nats-server) ||
+    die 'cannot find nats-server in PATH: install version 2.10 or newer, or name it with --nats-binary FILE'
+  { [ -f "$nats_binary" ] && [ -x "$nats_binary" ]; } || die "cannot use $nats_binary: it is not an executable file"
+  nats_binary=$(readlink -f -- "$nats_binary")
+  "$nats_binary" --version </dev/null >"$work/output" 2>&1 || :
+  case $(first_output_line) in
+    'nats-server: v2.'[1-9][0-9]* | 'nats-server: v'[3-9]*) ;;
+    *) die "cannot use $nats_binary: nats-server 2.10 or newer is required, found \"$(first_output_line)\"" ;;
+  esac
+}
+
+# Runs each program once, before it replaces one that works. Sets fleetctl_now.
+stage_control_programs() {
+  put_parent "$LIBRARY"
+  deno_now=${deno_file:-}
+  if [ -n "${deno_path:-}" ]; then
+    stage_or_borrow "$deno_path"
+    deno_now=$staged
+  fi
+  [ -z "$deno_now" ] || check_deno
+  for program in $PROGRAMS; do
+    stage_or_borrow "$programs/$program"
+    stage_code=0
+    FLEET_DENO=$(current_deno) "$staged" --version >"$work/output" 2>&1 || stage_code=$?
+    check_version "$program $version" "$stage_code"
+    [ "$program" != fleetctl ] || fleetctl_now=$staged
+  done
+}
+
+# A dry run needs fleetctl too, but must not write to the system.
+stage_or_borrow() {
+  if [ "$dry" = no ]; then
+    stage "$1" "$LIBRARY/${1##*/}"
+  else
+    staged=$work/${1##*/}
+    fetch_verified "$1" "$staged"
+    chmod 755 "$staged"
+  fi
+}
+
+# Lists the changes in $work/init.
+nats_init() {
+  while IFS= read -r init_word; do [ -z "$init_word" ] || set -- "$@" "$init_word"; done <<EOF
+$init_options
+EOF
+  init_code=0
+  FLEET_DENO=$(current_deno) "$fleetctl_now" nats init "$@" --dir "$root$CONFIG" --target-dir "$CONFIG" --data-dir "$STATE" \
+    </dev/null >"$work/init" 2>"$work/output" || init_code=$?
+  case $init_code in
+    0) ;;
+    2) usage_error "$(first_output_line | sed 's/^fleetctl: //')" ;;
+    *) die "$(first_output_line)" ;;
+  esac
+}
+
+put_control_programs() {
+  [ -z "${deno_file:-}" ] || put_file "$deno_file" "$DENO" 755 root:root ''
+  [ -z "${deno_path:-}" ] || put_release "$deno_path" "$DENO" 755 ''
+  put_file "$nats_binary" "$LIBRARY/nats-server" 755 root:root ''
+  for program in $PROGRAMS; do put_release "$programs/$program" "$LIBRARY/$program" 755 ''; done
+  printf '#!/bin/sh\nexport FLEET_DENO=%s\nexec %s/fleetctl "$@"\n' "$DENO" "$LIBRARY" >"$work/wrapper"
+  put_parent "${FLEETCTL%/*}"
+  put_file "$work/wrapper" "$FLEETCTL" 755 root:root ''
+}
+
+folder_of() {
+  case $1 in
+    fleet-nats) printf '%s' "$CONFIG/nats-1" ;;
+    *) printf '%s' "$CONFIG/${1#fleet-}" ;;
+  esac
+}
+
+# A service can read its own folder and no other. With setgid, files that fleetctl writes later get the group too.
+put_service() {
+  put_account "$1" /nonexistent 'Harmony Fleet control plane'
+  put_directory "$(folder_of "$1")" 2750 "root:$1"
+  put_parent "$UNITS"
+  put_release "systemd/$1.service" "$UNITS/$1.service" 644 reload
+  [ "$dry" = no ] || return 0
+  for service_file in "$root$(folder_of "$1")"/*; do own "root:$1" "$service_file"; done
+  systemctl enable --quiet "$1.service"
+  flush "$root$UNITS/multi-user.target.wants"
+}
+
+# Restarts only services whose files differ from those at their last start: restarting NATS disconnects every device.
+start_services() {
+  "$root$LIBRARY/nats-server" -t --config "$root$CONFIG/nats-1/nats.conf" >"$work/output" 2>&1 ||
+    die "nats-server rejects its configuration, so nothing was restarted: $(first_output_line)"
+  reload
+  for service in $services; do
+    if [ "$service" = fleet-nats ]; then set -- "$root$LIBRARY/nats-server"; else set -- "$root$LIBRARY/fleet-operator" "$root$DENO"; fi
+    # A compiled build has no Deno.
+    start_digest=$(cat -- "$@" "$root$UNITS/$service.service" "$root$(folder_of "$service")"/* 2>/dev/null | sha256sum)
+    if is_active "$service.service" && grep -qsxF "$start_digest" "$root$STATE/started-$service"; then continue; fi
+    changed "start $service"
+    systemctl restart "$service.service" || :
+    printf '%s\n' "$start_digest" >"$root$STATE/started-$service"
+  done
+}
+
+control_plane_works() {
+  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || return 1
+  env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
+  for service in $services; do
+    say "$service is not running" >"$work/output"
+    is_active "$service.service" || return 1
+  done
+}
+
+wait_for_control_plane() {
+  wait_end=$(($(date +%s) + CONTROL_READY_SECONDS))
+  until with_progress 'checking the control plane' control_plane_works; do
+    if [ "$(date +%s)" -ge "$wait_end" ]; then
+      for service in $services; do show_log "$service.service"; done
+      die "the control plane is installed, but not ready: $(first_output_line)"
+    fi
+    say "  ... waiting: $(first_output_line)"
+    sleep 2
+  done
+  set -- "$root$CONFIG"/admins/*/fleetctl.json
+  say "The control plane is ready. To manage the fleet: export FLEETCTL_CONFIG=$1"
+}
+
+control_uninstall() {
+  if [ "$dry" = no ]; then
+    for service in $SERVICES; do stop_service "$service.service"; done
+    undo=:
+  fi
+  for service in $SERVICES; do
+    remove "$UNITS/multi-user.target.wants/$service.service"
+    remove "$UNITS/$service.service"
+  done
+  [ "$dry" = yes ] || systemctl daemon-reload
+  ! grep -qsx "export FLEET_DENO=$DENO" "$root$FLEETCTL" || remove "$FLEETCTL"
+  remove "$LIBRARY"
+  if [ "$purge" = yes ]; then purge_control_data; else say "Kept: $CONFIG, $STATE and the users (--purge removes them)"; fi
+  if [ "$changes" = 0 ]; then say 'Nothing to remove'; else say "$changes changes"; fi
+}
+
+purge_control_data() {
+  remove "$CONFIG"
+  remove "$STATE"
+  for service in $SERVICES; do
+    getent passwd "$service" >/dev/null || continue
+    changed "remove the user $service"
+    [ "$dry" = yes ] || userdel "$service"
+    [ "$dry" = yes ] || ! getent group "$service" >/dev/null || groupdel "$service"
+  done
+}

@@ -1,0 +1,168 @@
+/**
+ * Backs up and restores all buckets. A backup is a folder with one archive per bucket, and a manifest that is written
+ * last.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { join } from "node:path";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
+import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/codec.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
+import { BACKUP_CHUNK_BYTES } from "../../contracts/limits.ts";
+import { API_PREFIX, streamName } from "../../contracts/subjects.ts";
+import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { busError } from "../../lib/bus/bus_error.ts";
+import { isFollowed } from "../../lib/bus/republish.ts";
+import { readRestoreHold, setRestoreHold } from "../../lib/bus/restore_hold.ts";
+import { readArchive, streamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { replaceFileWith } from "../../lib/durable/replace_file.ts";
+import type { Folder } from "./folder.ts";
+
+const MANIFEST_FILE = "backup.json";
+
+/** Only the server interprets these. */
+const serverFields = map(shortText, (value) => value, Infinity);
+
+const savedBucket = object({
+  name: oneOf(Object.values(BUCKETS)),
+  config: serverFields,
+  state: serverFields,
+  /** Absent for a bucket in memory, which has no archive. */
+  sha256: optional(sha256Hex),
+});
+const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(savedBucket, Infinity, 1) });
+
+type OnBucket = (bucket: BucketName, outcome: string) => Promise<void>;
+
+const archiveName = (bucket: BucketName) => `${bucket}.tar.s2`;
+const entries = (count: unknown) => `${count} ${count === 1 ? "entry" : "entries"}`;
+const conflict = (message: string) => new FleetError(message, { code: "E_STATE" });
+
+/** @throws {FleetError} while a restore is incomplete */
+export async function requireWholeData(core: BusCore, what: string): Promise<void> {
+  if (await readRestoreHold(core) !== "restoring") return;
+  throw conflict(`Cannot ${what}: a restore has not finished; run 'fleetctl nats restore --replace' again`);
+}
+
+export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket): Promise<void> {
+  if (folder.list("").length > 0) throw folder.unusable("", "it is not empty; each backup needs a new folder");
+  await requireWholeData(core, "back up");
+  await Deno.mkdir(folder.path, { recursive: true, mode: 0o700 }).catch((error) =>
+    Promise.reject(folder.unusable("", error))
+  );
+  const createdAt = new Date().toISOString();
+  const buckets: Decoded<typeof savedBucket>[] = [];
+  // Resources first: whatever one of them refers to, such as a run's plan, is then in the backup too.
+  for (const name of new Set([BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
+    const found = await streamFacts(core, streamName(name));
+    if (found?.config.storage !== "file") {
+      if (found !== null) buckets.push({ name, ...found });
+      await onBucket(name, found === null ? "does not exist" : "settings only: it is kept in memory");
+      continue;
+    }
+    const hash = createHash("sha256");
+    const facts = await replaceFileWith(
+      osFileSystem,
+      join(folder.path, archiveName(name)),
+      { mode: 0o600 },
+      (file) =>
+        readArchive(core, streamName(name), (chunk) => {
+          hash.update(chunk);
+          return file.write(chunk);
+        }),
+    );
+    // The list of deleted revisions can outgrow a request, and the archive has it too.
+    const { deleted: _deleted, ...state } = facts.state;
+    buckets.push({ name, config: facts.config, state, sha256: hash.digest("hex") });
+    await onBucket(name, entries(state.messages));
+  }
+  if (buckets.length === 0) throw busError("E_BUS_NO_BUCKET", "Cannot back up: the server has no buckets");
+  folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets }, null, 2)}\n`);
+  await folder.save();
+}
+
+export interface RestoreOptions {
+  /** Whether buckets with data may be deleted. */
+  readonly replace?: boolean;
+  /** Whether to fill the buckets that devices act on without any operator. */
+  readonly withIntents?: boolean;
+}
+
+/** Verifies the whole backup before it changes anything, and leaves operators on hold. @returns the backup's time */
+export async function restore(
+  core: BusCore,
+  folder: Folder,
+  options: RestoreOptions,
+  onBucket: OnBucket,
+): Promise<string> {
+  const { createdAt, buckets } = await verifiedManifest(folder);
+  const existing = await bucketsToDelete(core, options);
+  const replicas = core.clustered ? 3 : 1;
+  await setRestoreHold(core, "restoring", replicas);
+  for (const name of existing) {
+    await core.apiCall(`${API_PREFIX}.STREAM.DELETE.${streamName(name)}`, null, `delete bucket ${name}`);
+  }
+  for (const { name, sha256, state, ...saved } of buckets) {
+    const config = { ...saved.config, num_replicas: replicas };
+    if (sha256 === undefined || (isFollowed(name) && !options.withIntents)) {
+      await core.apiCall(`${API_PREFIX}.STREAM.CREATE.${streamName(name)}`, config, `create bucket ${name}`);
+      await onBucket(name, `empty until ${sha256 === undefined ? "devices report" : "the operators resume"}`);
+    } else {
+      await writeArchive(core, streamName(name), { config, state }, chunksOf(folder, name));
+      await onBucket(name, entries(state.messages));
+    }
+  }
+  await setRestoreHold(core, "restored", replicas);
+  return createdAt;
+}
+
+async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint8Array> {
+  try {
+    yield* createReadStream(join(folder.path, archiveName(bucket)), { highWaterMark: BACKUP_CHUNK_BYTES });
+  } catch (error) {
+    throw folder.unusable(archiveName(bucket), error);
+  }
+}
+
+async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
+  const backup = folder.json(MANIFEST_FILE, manifest);
+  if (backup === null) throw folder.unusable("", `it has no ${MANIFEST_FILE}, so it is not a complete backup`);
+  for (const { name, sha256 } of backup.buckets) {
+    if (sha256 === undefined) continue;
+    const hash = createHash("sha256");
+    for await (const chunk of chunksOf(folder, name)) hash.update(chunk);
+    if (hash.digest("hex") !== sha256) throw folder.unusable(archiveName(name), "it does not match its checksum");
+  }
+  return backup;
+}
+
+async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Promise<BucketName[]> {
+  const existing: BucketName[] = [];
+  for (const { name } of BUCKET_SPECS) {
+    const found = await streamFacts(core, streamName(name));
+    if (found === null) continue;
+    if (found.state.messages !== 0 && !replace) {
+      throw conflict(
+        `Cannot restore: ${name} has ${entries(found.state.messages)}; --replace deletes all current data`,
+      );
+    }
+    existing.push(name);
+  }
+  if (existing.includes(BUCKETS.deviceInfo) && await isWatched(core, BUCKETS.deviceInfo)) {
+    throw conflict("Cannot restore: an operator or dashboard is connected; stop all of them first");
+  }
+  return existing;
+}
+
+async function isWatched(core: BusCore, bucket: BucketName): Promise<boolean> {
+  const { consumers } = await core.apiCall(
+    `${API_PREFIX}.CONSUMER.LIST.${streamName(bucket)}`,
+    null,
+    "look for operators",
+  );
+  return Array.isArray(consumers) && consumers.some(({ push_bound }) => push_bound);
+}

@@ -1,0 +1,115 @@
+/**
+ * Asks a running server how it is configured, using the logins of the control plane's folder. It changes nothing.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
+import type { EncryptionKey } from "../../lib/bus/callout_keys.ts";
+import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { BusOptions } from "../../lib/bus/nats_settings.ts";
+import { ACCOUNTS } from "./accounts.ts";
+import {
+  accountDifferences,
+  type ReportedAccount,
+  type ReportedSettings,
+  type ReportedUser,
+  settingDifferences,
+  userDifferences,
+} from "./differences.ts";
+import type { ServerConfig } from "./server_config.ts";
+
+const CALLOUT_SUBJECT = "$SYS.REQ.USER.AUTH";
+
+export type Login = Pick<BusOptions, "auth" | "deviceId">;
+
+interface ServerCheck {
+  readonly want: ServerConfig;
+  readonly encryptionKey: EncryptionKey;
+  readonly connect: (login: Login) => Promise<NatsBus>;
+}
+
+/** One line per difference. @throws {FleetError} `E_BUS_*` if the server cannot be reached */
+export async function checkServer(check: ServerCheck): Promise<string[]> {
+  const lines: string[] = [];
+  for (const [account, { users }] of Object.entries(check.want.accounts)) {
+    // One device stands for all, of which there may be thousands.
+    for (const login of account === ACCOUNTS.devices ? users.slice(0, 1) : users) {
+      const auth = { kind: "password", user: login.user, password: { value: login.password } } as const;
+      const bus = await tryLogin(check, account === ACCOUNTS.devices ? { auth, deviceId: login.user } : { auth });
+      if (bus === null) {
+        lines.push(`${login.user} cannot log in${account === ACCOUNTS.system ? ", so the settings are unknown" : ""}`);
+        continue;
+      }
+      try {
+        const { data } = await bus.core.apiCall(USER_INFO_SUBJECT, null, `read the permissions of ${login.user}`);
+        const user = data as ReportedUser;
+        lines.push(...userDifferences(user, account, login));
+        if (user.account !== account) continue;
+        if (account === ACCOUNTS.system) lines.push(...await checkSettings(bus, check.want));
+        if (account === ACCOUNTS.callout) lines.push(...await checkUnknownClient(bus, check));
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        lines.push(errorText(error));
+      } finally {
+        await bus.close();
+      }
+    }
+  }
+  return lines;
+}
+
+function tryLogin({ connect }: ServerCheck, login: Login): Promise<NatsBus | null> {
+  return connect(login).catch((error) => isFleetError(error, "E_BUS_AUTH") ? null : Promise.reject(error));
+}
+
+async function checkSettings({ core }: NatsBus, want: ServerConfig): Promise<string[]> {
+  const ask = async <T>(page: string, body: object | null) => {
+    const subject = `$SYS.REQ.SERVER.${core.connection.info?.server_id}.${page}`;
+    return (await core.apiCall(subject, body, `read the server's ${page}`)).data as T;
+  };
+  const lines = settingDifferences(await ask<ReportedSettings>("VARZ", null), want);
+  const { accounts } = await ask<{ accounts: string[] }>("ACCOUNTZ", null);
+  for (const [account, wanted] of Object.entries(want.accounts)) {
+    if (account === ACCOUNTS.system) continue;
+    const have = accounts.includes(account) && await ask<{ account_detail: ReportedAccount }>("ACCOUNTZ", { account });
+    lines.push(...have ? accountDifferences(account, have.account_detail, wanted) : [`accounts.${account} is missing`]);
+  }
+  return lines;
+}
+
+/** No server reports its `auth_callout`, so this connects without credentials and listens beside the callouts. */
+async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promise<string[]> {
+  const want = check.want.authorization.auth_callout;
+  let problems: string[] | undefined;
+  let judged = false;
+  const serverId = core.connection.info?.server_id ?? "";
+  const answers = core.connection.subscribe("$SYS._INBOX.>", { callback: () => {} });
+  core.connection.subscribe(CALLOUT_SUBJECT, {
+    callback: (error, message) => {
+      if (error !== null || judged) return;
+      const peer = message.headers?.get("Nats-Server-Xkey");
+      const request = peer ? check.encryptionKey.open(message.data, peer) : null;
+      if (request === null) {
+        problems = [`auth_callout.xkey is ${peer ? "another key" : "not set"}, expected ${want?.xkey}`];
+        return;
+      }
+      const [, payload = ""] = Buffer.from(request).toString().split(".");
+      const { iss, sub } = JSON.parse(Buffer.from(payload, "base64url").toString());
+      // In a cluster, the other servers' requests arrive too.
+      if (iss !== serverId) return;
+      judged = true;
+      problems = sub === want?.issuer ? [] : [`auth_callout.issuer is ${sub}, expected ${want?.issuer}`];
+    },
+  });
+  const flush = () => core.flush(core.options.bounds.requestTimeoutMs);
+  await flush();
+  const admitted = await tryLogin(check, { auth: { kind: "none" } });
+  await admitted?.close();
+  await flush();
+  if (admitted !== null) return ["a client without credentials can log in"];
+  if (want === undefined) return problems === undefined ? [] : ["auth_callout is set, expected none"];
+  if (problems === undefined) return ["auth_callout is not set, so no device can log in with a token"];
+  return problems.length > 0 || answers.getReceived() > 0 ? problems : ["no auth callout answers; start fleet-callout"];
+}

@@ -1,0 +1,107 @@
+/**
+ * Compares what a server reports about itself with its generated configuration. Each difference is one line.
+ *
+ * @module
+ */
+import { partialList } from "../../fleet/display/format.ts";
+import { ACCOUNTS, type ServerAccount, type ServerUser } from "./accounts.ts";
+import type { ServerConfig } from "./server_config.ts";
+
+/** The server's `VARZ`. It omits values that are false or 0. */
+export interface ReportedSettings {
+  readonly max_connections?: number;
+  readonly max_control_line?: number;
+  readonly auth_timeout?: number;
+  readonly tls_timeout?: number;
+  readonly tls_required?: boolean;
+  readonly cluster?: { readonly name?: string; readonly tls_verify?: boolean };
+  readonly remotes?: number;
+  readonly jetstream?: {
+    readonly config?: { max_memory?: number; max_storage?: number; sync_always?: boolean; sync_interval?: number };
+  };
+}
+
+/** The server's `ACCOUNTZ` for one account. */
+export interface ReportedAccount {
+  readonly jetstream_enabled?: boolean;
+  readonly mappings?: Readonly<Record<string, readonly { readonly subject: string }[]>>;
+  readonly imports?: readonly { readonly subject: string; readonly account: string }[];
+}
+
+/** The server's `USER.INFO`. */
+export interface ReportedUser {
+  readonly account?: string;
+  readonly permissions?: Partial<Record<"publish" | "subscribe", { readonly allow?: readonly string[] } | null>>;
+}
+
+const EXAMPLES_MAX = 3;
+
+function equal(name: string, have: unknown, want: unknown): string[] {
+  return have === want ? [] : [`${name} is ${have ?? "not set"}, expected ${want ?? "none"}`];
+}
+
+function atLeast(name: string, have: number | undefined, want: number): string[] {
+  return (have ?? 0) >= want ? [] : [`${name} is ${have ?? 0}, expected at least ${want}`];
+}
+
+function sameSet(name: string, have: readonly string[], want: readonly string[]): string[] {
+  const line = (verb: string, all: readonly string[], known: readonly string[]) => {
+    const rest = all.filter((item) => !known.includes(item)).sort();
+    return rest.length === 0 ? [] : [`${name} ${verb} ${partialList(rest.slice(0, EXAMPLES_MAX), rest.length)}`];
+  };
+  return [...line("lack", want, have), ...line("must not include", have, want)];
+}
+
+/** A higher limit, or a more frequent sync, is no difference. */
+export function settingDifferences(have: ReportedSettings, want: ServerConfig): string[] {
+  const store = have.jetstream?.config ?? {};
+  const syncS = (store.sync_interval ?? Infinity) / 1e9;
+  const syncsEnough = store.sync_always || syncS <= parseInt(want.jetstream.sync_interval);
+  return [
+    ...equal("tls", have.tls_required ? "required" : "optional", "required"),
+    ...atLeast("tls.timeout", have.tls_timeout, want.tls.timeout),
+    ...atLeast("authorization.timeout", have.auth_timeout, want.authorization.timeout),
+    ...atLeast("max_connections", have.max_connections, want.max_connections),
+    ...atLeast("max_control_line", have.max_control_line, want.max_control_line),
+    ...have.jetstream?.config === undefined ? equal("jetstream", "disabled", "enabled") : [
+      ...atLeast("jetstream.max_file_store", store.max_storage, want.jetstream.max_file_store),
+      ...atLeast("jetstream.max_memory_store", store.max_memory, want.jetstream.max_memory_store),
+      ...syncsEnough ? [] : equal("jetstream.sync_interval", `${syncS}s`, want.jetstream.sync_interval),
+    ],
+    ...equal("cluster.name", have.cluster?.name, want.cluster?.name),
+    ...equal("cluster.tls.verify", have.cluster?.tls_verify, want.cluster?.tls.verify),
+    ...atLeast("the number of connected peers", have.remotes, want.cluster?.routes.length ?? 0),
+  ];
+}
+
+/** Exports need no check: a server refuses an import without one, and one without an import has no effect. */
+export function accountDifferences(name: string, have: ReportedAccount, want: ServerAccount): string[] {
+  // The server adds imports from the system account by itself.
+  const imports = (have.imports ?? []).filter(({ account }) => account !== ACCOUNTS.system);
+  return [
+    ...equal(`accounts.${name}.jetstream`, have.jetstream_enabled ? "enabled" : undefined, want.jetstream),
+    ...sameSet(
+      `accounts.${name}.imports`,
+      imports.map(({ subject }) => subject),
+      (want.imports ?? []).flatMap(({ service, stream }) => (service ?? stream)?.subject ?? []),
+    ),
+    ...sameSet(
+      `accounts.${name}.mappings`,
+      Object.entries(have.mappings ?? {}).flatMap(([from, all]) => all.map(({ subject }) => `${from} to ${subject}`)),
+      Object.entries(want.mappings ?? {}).map(([from, to]) => `${from} to ${to}`),
+    ),
+  ];
+}
+
+export function userDifferences(have: ReportedUser, account: string, { user, permissions }: ServerUser): string[] {
+  return [
+    ...equal(`the account of ${user}`, have.account, account),
+    ...(["publish", "subscribe"] as const).flatMap((verb) =>
+      sameSet(
+        `the ${verb} permissions of ${user}`,
+        have.permissions?.[verb]?.allow ?? [">"],
+        permissions?.[verb].allow ?? [">"],
+      )
+    ),
+  ];
+}

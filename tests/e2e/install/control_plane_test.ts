@@ -1,0 +1,92 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { buildScript } from "../../../build/script_form.ts";
+import { identitySettings } from "../../../lib/identity/identity_settings.ts";
+import { InstallWorld } from "./install_world.ts";
+
+const DEPLOY = new URL("../../../deploy/", import.meta.url);
+const ZITADEL = ["--zitadel-url", "https://id.example/", "--zitadel-project", "42"];
+
+async function refuses(world: InstallWorld, args: readonly string[], exitCode: number, message: string): Promise<void> {
+  const { code, err } = await world.live(args);
+  assertStringIncludes(err, message);
+  assertEquals([code, err.trim().split("\n").length], [exitCode, 1], err);
+}
+
+Deno.test("--zitadel-key configures the identity, and leaves no copy of a replaced key", () =>
+  InstallWorld.use(async (world) => {
+    const device = ["--from", await world.release("1.0.0"), "--device-id", "d", "--nats-server", "tls://nats.example"];
+    const keyed = [...device, "--zitadel-key", world.path("key")];
+    await world.write(world.path("key"), "a token");
+    await refuses(world, keyed, 64, "needs --zitadel-url");
+    await refuses(world, [...device, ...ZITADEL], 64, "need --zitadel-key");
+    await refuses(world, [...keyed, ...ZITADEL, "--token-file", world.path("key")], 64, "cannot be combined");
+    await refuses(world, [...keyed, ...ZITADEL], 1, "not a service user's JSON key");
+    for (const keyId of ["1", "2"]) {
+      await world.write(world.path("key"), JSON.stringify({ userId: "d", keyId }));
+      assertEquals((await world.live([...keyed, ...ZITADEL])).code, 0);
+    }
+    const files = await world.tree(world.device("/etc/harmony-fleet"));
+    assertEquals(Object.keys(files), ["/agent.json", "/updater.json", "/zitadel-key.json"]);
+    assertEquals(files["/zitadel-key.json"], '640 {"userId":"d","keyId":"2"}');
+    const { identity } = JSON.parse(await Deno.readTextFile(world.device("/etc/harmony-fleet/agent.json")));
+    assertEquals(identitySettings(identity, ""), {
+      issuer: "https://id.example",
+      projectId: "42",
+      keyFile: "/etc/harmony-fleet/zitadel-key.json",
+    });
+  }));
+
+// The lab's `production-guide` scenario starts the services.
+Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
+  InstallWorld.use(async (world) => {
+    const release = await world.release("1.0.0");
+    const printing = (path: string, line: string) => world.write(path, `#!/bin/sh\necho '${line}'\n`, 0o755);
+    await printing(`${release}/bin/x86_64/fleet-operator`, "fleet-operator 1.0.0");
+    await buildScript({
+      program: "fleetctl",
+      version: "1.0.0",
+      outPath: world.path("fleetctl"),
+      denoPath: Deno.execPath(),
+    });
+    await world.write(
+      `${release}/bin/x86_64/fleetctl`,
+      `#!/bin/sh\nFLEET_DENO= DENO_DIR=${world.path("cache")} exec ${world.path("fleetctl")} "$@"\n`,
+    );
+    for (
+      const name of [
+        "control-plane.sh",
+        ...["nats", "operator", "callout"].map((name) => `systemd/fleet-${name}.service`),
+      ]
+    ) {
+      await Deno.copyFile(new URL(name, DEPLOY), `${release}/${name}`);
+    }
+    await world.sign(release);
+    const control = ["--from", release, "--control-plane", "--no-start"];
+    const first = [...control, "--host", "nats.example", ...ZITADEL];
+
+    await refuses(world, ["--host", "a"], 64, "require --control-plane");
+    await refuses(world, [...first, "--device-id", "d"], 64, "cannot be combined");
+    await refuses(world, [...first, "--nats-binary", world.path("none")], 1, "not an executable file");
+    await printing(world.path("fakes/nats-server"), "nats-server: v2.9.10");
+    await refuses(world, first, 1, "2.10 or newer is required");
+    await printing(world.path("fakes/nats-server"), "nats-server: v2.10.0");
+    await refuses(world, control, 64, "--host is required");
+    const before = await world.tree();
+    assertStringIncludes((await world.live([...first, "--dry-run"])).out, "would create the user fleet-callout");
+    assertEquals(await world.tree(), before);
+
+    const { code, err } = await world.live(first);
+    assertEquals([code, err], [0, ""]);
+    const installed = await world.tree();
+    assertEquals(["callout", "ca"].map((name) => installed[`/etc/harmony-control/${name}`]), [
+      "2750 folder",
+      "700 folder",
+    ]);
+    assertStringIncludes((await world.live(control)).out, "Nothing to change");
+    assertEquals(await world.tree(), installed);
+
+    await world.live([...control, "--uninstall"]);
+    assert("/etc/harmony-control/ca/key.pem" in await world.tree());
+    await world.live([...control, "--uninstall", "--purge"]);
+    assertEquals(Object.keys(await world.tree()).filter((path) => /harmony-control|fleetctl|\.service/.test(path)), []);
+  }));

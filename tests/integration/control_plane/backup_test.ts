@@ -1,0 +1,170 @@
+import { assert, assertEquals } from "@std/assert";
+import { randomBytes, randomInt } from "node:crypto";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { createLogger } from "../../../lib/log.ts";
+import { loadConfig } from "../../../operator/config.ts";
+import { runOperator } from "../../../operator/run_operator.ts";
+import { bytes } from "../../conformance/bus_world.ts";
+import { type ControlPlane, freePort, startControlPlane } from "../../nats/control_plane.ts";
+import { eventually } from "../../nats/nats_cluster.ts";
+import { startNatsServer } from "../../nats/nats_server.ts";
+import type { TestBus } from "../../nats/test_bus.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { OperatorWorld } from "../operator/operator_world.ts";
+import { asAdmin, fails, succeeds, tempFolder } from "./run_command.ts";
+
+const ON_DISK = BUCKET_SPECS.filter(({ storage }) => storage === "file").map(({ name }) => name);
+
+/** Fills every bucket with a value and a delete marker. */
+async function fill(plane: ControlPlane): Promise<TestBus> {
+  const bus = await plane.connect("admin");
+  await bus.ensureBuckets(BUCKET_SPECS, 1_000, 1);
+  for (const { name } of BUCKET_SPECS) {
+    const bucket = await bus.bucket(name);
+    for (const key of ["a", "a", "gone"]) await bucket.put(key, bytes(name));
+    await bucket.delete("gone");
+  }
+  return bus;
+}
+
+async function contents(bus: TestBus): Promise<string[]> {
+  const lines: string[] = [];
+  for (const name of ON_DISK) {
+    await (await bus.bucket(name)).snapshot(
+      ">",
+      (entry) => lines.push(`${name} ${JSON.stringify({ ...entry, value: entry.value.length })}`),
+      1,
+    );
+  }
+  return lines;
+}
+
+Deno.test("a restore keeps revisions, times and delete markers, and leaves out intents unless asked", async () => {
+  await using old = await startControlPlane();
+  await using fresh = await startControlPlane();
+  const source = await fill(old);
+  // More than the server sends without an acknowledgement.
+  const large = await source.bucket(BUCKETS.desiredState);
+  await Promise.all(Array.from({ length: 160 }, (_, index) => large.put(`a.${index}`, randomBytes(65_536))));
+  const before = await contents(source);
+  await succeeds(`${asAdmin(old)} nats backup ${old.dir}/backup`);
+  const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup`;
+  await succeeds(`${restore} --with-intents`);
+  const target = await fresh.connect("admin");
+  assertEquals(await contents(target), before);
+  await fails(restore, 4, "--replace");
+  await succeeds(`${restore} --replace`);
+  for (const name of ON_DISK) {
+    const isIntent = /^desired-state$|-intent$/.test(name);
+    assertEquals((await snapshotMap(await target.bucket(name), ">")).size, isIntent ? 0 : 1, name);
+  }
+  await target.bucket(BUCKETS.deviceHeartbeat);
+});
+
+Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be resumed", async () => {
+  await using plane = await startControlPlane();
+  const [nats, folder] = [`${asAdmin(plane)} nats`, `${plane.dir}/backup`];
+  await fails(`${nats} backup ${folder}`, 5, "no buckets");
+  await fails(`${nats} restore ${folder}`, 2, "not a complete backup");
+  const bus = await fill(plane);
+  const before = await contents(bus);
+  await succeeds(`${nats} backup ${folder}`);
+  await fails(`${nats} backup ${folder}`, 2, "not empty");
+  await Deno.truncate(`${folder}/task-plan.tar.s2`, 100);
+  await fails(`${nats} restore ${folder} --replace`, 2, "task-plan.tar.s2: it does not match its checksum");
+  await Deno.remove(`${folder}/task-plan.tar.s2`);
+  await fails(`${nats} restore ${folder} --replace`, 2, "task-plan.tar.s2");
+  assertEquals(await contents(bus), before);
+  assertEquals(await succeeds(`${nats} resume`), "The operators are not on hold\n");
+  await setRestoreHold(bus.core, "restoring", 1);
+  await fails(`${nats} resume`, 4, "has not finished");
+  await fails(`${nats} backup ${folder}2`, 4, "has not finished");
+});
+
+async function startOperator(plane: ControlPlane) {
+  const lines: string[] = [];
+  const stop = new AbortController();
+  const sink = (line: string) => void lines.push(line);
+  const config = await loadConfig(`${plane.dir}/operator/operator.json`);
+  const options = {
+    config,
+    connect: () => plane.connect("operator"),
+    observeOnHold: sink,
+    log: createLogger({ sink }),
+  };
+  const running = runOperator(options, stop.signal);
+  return {
+    says: (text: string) => waitUntil(text, () => lines.some((line) => line.includes(text)), 60_000),
+    async [Symbol.asyncDispose]() {
+      stop.abort();
+      await running;
+    },
+  };
+}
+
+Deno.test("after a restore, new and reconnecting operators only observe until someone resumes", async () => {
+  await using plane = await startControlPlane();
+  await using spare = await startControlPlane();
+  await using stack = new AsyncDisposableStack();
+  const world = await OperatorWorld.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  stack.defer(() => world.close());
+  await using reconnecting = await startOperator(plane);
+  const device = world.device("d1");
+  await world.groups("d1", ["edge"]);
+  await world.deployment("web");
+  await world.untilTold("d1", ["web 1"]);
+  const folder = `${plane.dir}/backup`;
+  await succeeds(`${asAdmin(plane)} nats backup ${folder}`);
+  await fails(`${asAdmin(plane)} nats restore ${folder} --replace`, 4, "an operator or dashboard is connected");
+
+  // The server comes back with data that was restored while the operator could not reach it.
+  await succeeds(`${asAdmin(spare)} nats restore ${folder}`);
+  await spare.server.stop();
+  await plane.server.kill9();
+  await Deno.remove(`${plane.dir}/data`, { recursive: true });
+  await Deno.rename(`${spare.dir}/data`, `${plane.dir}/data`);
+  await plane.server.restart();
+  await using started = await startOperator(plane);
+  await eventually("the release", () => world.release("stable").then(() => true));
+  for (const operator of [reconnecting, started]) {
+    for (const text of ["only observing", '"write":"putEntry"', '"write":"writeAttempt"']) await operator.says(text);
+  }
+  assertEquals([await world.told("d1"), device.executed], [{ entries: [], count: null }, []]);
+
+  await succeeds(`${asAdmin(plane)} nats resume`);
+  await world.untilTold("d1", ["web 1"]);
+  await world.untilRelease("stable", { current: 1 });
+});
+
+Deno.test("a generated cluster passes the check, and takes over a single server's backup", async () => {
+  await using single = await startControlPlane();
+  await using cluster = await tempFolder();
+  await using servers = new AsyncDisposableStack();
+  const { dir } = cluster;
+  await fill(single);
+  await succeeds(`${asAdmin(single)} nats backup ${dir}/before`);
+  // All three need the same ports, so each gets a loopback address that no other test uses.
+  const network = `127.${randomInt(1, 255)}.${randomInt(255)}`;
+  const hosts = [1, 2, 3].map((node) => `--host ${network}.${node} --listen ${network}.${node}`).join(" ");
+  const port = freePort();
+  await succeeds(
+    `nats init --dir ${dir} --data-dir ${dir}/data ${hosts} --port ${port} --route-port ${freePort(port)}`,
+  );
+  for (const node of [1, 2, 3]) {
+    const server = await startNatsServer({
+      directory: `${dir}/nats-${node}`,
+      jetStream: false,
+      config: "include nats.conf",
+    });
+    servers.defer(() => server.stop());
+  }
+  assertEquals((await loadConfig(`${dir}/operator/operator.json`)).replicas, 3);
+  await eventually("the routes", () => succeeds(`nats check --dir ${dir}`));
+  await eventually("the restore", () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace`));
+  await succeeds(`${asAdmin(cluster)} nats resume`);
+  await succeeds(`--config ${dir}/dashboard/fleetctl.json get devices`);
+  assert(/fleet-resources +2 entries/.test(await succeeds(`${asAdmin(cluster)} nats backup ${dir}/after`)));
+  await succeeds(`${asAdmin(single)} nats restore ${dir}/after --replace`);
+});

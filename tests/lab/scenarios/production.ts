@@ -1,0 +1,148 @@
+/**
+ * Types the commands of `docs/production.md` on three fresh machines. A test issuer stands in for Zitadel.
+ *
+ * @module
+ */
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { fileURLToPath } from "node:url";
+import { addManagementApi } from "../../identity/management_api.ts";
+import { TestIssuer } from "../../identity/test_issuer.ts";
+import { freePort } from "../../nats/control_plane.ts";
+import { findNatsServer } from "../../nats/find_nats_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { createTestAuthority } from "../../tls/test_authority.ts";
+import type { Device } from "../device.ts";
+import type { LabFleet } from "../lab_fleet.ts";
+import type { Scenario } from "../scenario.ts";
+
+const REPOSITORY = fileURLToPath(new URL("../../..", import.meta.url));
+const HOST = "nats.example.com";
+const INSTALL = "~/release/install.sh --control-plane";
+const PIDS = "systemctl show -p MainPID --value fleet-nats fleet-callout fleet-operator | xargs";
+
+async function buildRelease(out: string): Promise<void> {
+  const args = [
+    "run",
+    "-qA",
+    `${REPOSITORY}build/main.ts`,
+    "--out",
+    out,
+    "--format=script",
+    "--runtime",
+    Deno.execPath(),
+  ];
+  const { success, stderr } = await new Deno.Command(Deno.execPath(), { args }).output();
+  assert(success, new TextDecoder().decode(stderr));
+}
+
+/** Root's shell on a machine. Exported variables last, as in a terminal. */
+function type(machine: Device, commands: string): Promise<string> {
+  return machine.sh(`export HOME=/root; cd; [ ! -f .exports ] || . ./.exports\n${commands}\nexport -p >~/.exports`);
+}
+
+async function copy(folder: string, from: Device, to: Device): Promise<void> {
+  const archive = await type(from, `tar -c ${folder} | base64`);
+  assertEquals((await to.exec(["sh", "-c", "base64 -d | tar -C /root -x"], archive)).code, 0);
+}
+
+function shows(machine: Device, commands: string, pattern: RegExp): Promise<unknown> {
+  return waitUntil(
+    `${pattern} from ${commands}`,
+    async () => pattern.test(await type(machine, commands)),
+    120_000,
+    2_000,
+  );
+}
+
+/** Sets up what the page lists as needed, except for `nats-server`, which waits in /mnt. */
+async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
+  const authority = await createTestAuthority();
+  const issuer = stack.use(new TestIssuer({ tls: await authority.issue() }));
+  const release = `${lab.fleet.directory}/release`;
+  await buildRelease(release);
+  const binds = { "/root/release": release, "/mnt/nats-server": await Deno.realPath(await findNatsServer()) };
+  const boot = async () => {
+    const machine = stack.use(await lab.kind.create({ system: lab.device.system, binds }));
+    await machine.boot();
+    await machine.exec(["systemctl", "is-system-running", "--wait"]);
+    await machine.write("/usr/local/share/ca-certificates/issuer.crt", authority.caCert);
+    await machine.sh(`update-ca-certificates; echo 127.0.0.1 ${HOST} >>/etc/hosts`);
+    return machine;
+  };
+  // The machines share this one's network, so the server gets a free loopback port.
+  const port = freePort();
+  const page = (await Deno.readTextFile(`${REPOSITORY}docs/production.md`))
+    .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId)
+    .replaceAll(":4222", `:${port}`).replace(`--host ${HOST}`, `$& --listen 127.0.0.1 --port ${port}`);
+  const blocks = Array.from(page.matchAll(/```sh\n([^]*?)```/g), ([, block = ""]) => block);
+  return { boot, blocks, token: addManagementApi(issuer) };
+}
+
+async function assertLaterChanges(server: Device): Promise<void> {
+  const before = await type(server, PIDS);
+  assertStringIncludes(await type(server, INSTALL), "Nothing to change");
+  assertEquals(await type(server, PIDS), before);
+  await type(server, `sed -i '1a "logLevel": "warn",' /etc/harmony-control/operator/operator.json; ${INSTALL}`);
+  assertEquals((await type(server, PIDS)).split(" ").map((pid) => before.split(" ").includes(pid)), [
+    true,
+    true,
+    false,
+  ]);
+  await type(server, `rm /etc/harmony-control/callout/signing.seed; ${INSTALL} --fleet-size 2000`);
+  await type(server, "systemctl reload fleet-nats");
+  for (const [user, folder] of [["nats", "nats-1"], ["operator", "operator"], ["callout", "callout"]]) {
+    const readable = `runuser -u fleet-${user} -- find -mindepth 1 -maxdepth 1 -readable`;
+    assertEquals(await server.sh(`cd /etc/harmony-control; ${readable}`), `./${folder}`);
+  }
+  await server.shutDown("reboot");
+  await server.boot();
+  await shows(server, "fleetctl nats check || :", /no differences/);
+}
+
+export const PRODUCTION_GUIDE: Scenario = {
+  name: "production-guide",
+  title: "docs/production.md leads from empty machines to a secured fleet, and restores it on a new server",
+  async run(lab, note) {
+    await lab.device.shutDown("poweroff");
+    await using stack = new AsyncDisposableStack();
+    const { boot, blocks, token } = await prepare(lab, stack);
+    const next = (where: string) => {
+      assertMatch(blocks[0] ?? "", new RegExp(`^# On the ${where}\n`));
+      return blocks.shift() ?? "";
+    };
+    const [server, device, spare] = [await boot(), await boot(), await boot()];
+    assertStringIncludes(await type(server, `${INSTALL} 2>&1 || :`), "cannot find nats-server in PATH");
+    for (const machine of [server, spare]) await machine.sh("ln -s /mnt/nats-server /usr/local/bin");
+    await server.write("/root/zitadel-token", token, "0600");
+
+    const startMs = performance.now();
+    assertStringIncludes(await type(server, next("server")), "no differences");
+    const printed = await type(server, next("server"));
+    await copy("device-7", server, device);
+    const onDevice = next("device");
+    assertStringIncludes(onDevice.replaceAll(/\\\n +/g, ""), printed);
+    assertStringIncludes(await type(device, onDevice), "is READY");
+    await type(server, next("server"));
+    await shows(server, "fleetctl get devices", /device-7.*Online/);
+    note("securedFleetSeconds", Math.round((performance.now() - startMs) / 1_000));
+
+    await assertLaterChanges(server);
+    await type(server, next("server"));
+    await copy("backup", server, spare);
+    await server.cut();
+    await type(spare, next("new server"));
+    await shows(spare, "journalctl -u fleet-operator", /only observing/);
+    assertStringIncludes(await type(spare, "fleetctl get device device-7 -o yaml"), "edge");
+    // A restart ends only when the agent is READY on the new server.
+    await device.sh("systemctl restart fleet-agent");
+    await type(spare, "fleetctl delete device device-7 --yes");
+    await shows(spare, next("new server"), /createDevice/);
+    assertEquals(await type(spare, "fleetctl get devices -o name"), "");
+    await type(spare, next("new server"));
+    await shows(spare, "fleetctl get devices", /device-7.*Online/);
+    assertEquals(blocks, []);
+
+    await type(spare, `${INSTALL} --uninstall --purge`);
+    assertEquals(await spare.sh("find /etc /usr/lib /var/lib -name harmony-control; grep fleet- /etc/passwd || :"), "");
+  },
+};
