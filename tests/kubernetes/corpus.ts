@@ -17,8 +17,24 @@ const golden = (name: string) =>
 const AT = "2026-11-29T02:30:00.000Z";
 
 const SAMPLES = {
-  Device: golden("device"),
-  AgentRelease: golden("agent_release"),
+  Device: {
+    spec: { groups: ["production"], hold: { reason: "audit", until: AT }, retired: { at: AT } },
+    status: golden("device").status,
+  },
+  AgentRelease: {
+    spec: golden("agent_release").spec,
+    status: {
+      ...golden("agent_release").status,
+      rollout: {
+        identity: "0".repeat(64),
+        rule: "CanariesFirst",
+        startedAt: AT,
+        canaries: 1,
+        canariesPassed: 0,
+        hold: { id: "1", reason: "CanaryFailed", message: "device-1 rolled back" },
+      },
+    },
+  },
   FleetDeployment: golden("fleet_deployment"),
   TaskRun: golden("task_run"),
   TaskSchedule: {
