@@ -22,6 +22,8 @@ export const NATS_RECONNECT_MAX_MS = 30 * SECOND_MS;
 export const RECONNECT_SPREAD_PER_DEVICE_MS = 4.5;
 /** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
 export const RECONNECT_SPREAD_MAX_MS = 45 * SECOND_MS;
+/** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
+export const STALLED_DOUBLINGS_MAX = 2;
 /** Oldest NATS server: auth callout needs it, and 2.9 loses updates after a purge. */
 export const NATS_SERVER_VERSION_MIN = "2.10.0";
 /** Timeout for one JetStream API request, in ms. */

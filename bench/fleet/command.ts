@@ -21,7 +21,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
   --scripted N,...   fleets of devices that only report: one release
-  --logins N,...     fleets that log in through the auth callout: steadily, after a crash, after a reload; needs taskset
+  --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}

@@ -58,15 +58,14 @@ export async function measureLogins({ directory, report, size }: FleetRun): Prom
   }
 
   await phase("steady", await tell("count"), () => tell("connect"));
-
-  // No heartbeats have told the devices how many they are, so they all return at once.
+  await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, size, 1);
+  // Two heartbeats tell each device how large the fleet is.
+  await tell("beat");
+  await phase("reload", await tell("beat"), () => Deno.kill(server.pid, "SIGHUP"));
   const beforeCrash = await tell("count");
   await server.kill9();
   await server.restart();
-  await phase("crash, unpaced", beforeCrash, () => pinToOneCore(server.pid));
-
-  await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, size, 1);
-  await tell("beat");
-  await phase("reload, paced", await tell("beat"), () => Deno.kill(server.pid, "SIGHUP"));
+  await phase("crash", beforeCrash, () => pinToOneCore(server.pid));
+  await phase("boot at once", await tell("close"), () => tell("boot"));
   return { ...readings, "callout peak RSS, MiB": memoryOf(callout.pid).peakMib };
 }

@@ -13,7 +13,7 @@ import { BusCore, isLoginRefusal } from "./bus_core.ts";
 import { BusConnectError, type ConnectStep } from "./bus_error.ts";
 import { NatsBus } from "./nats_bus.ts";
 import { errors, isOlderVersion, NatsClient } from "./nats_core.ts";
-import { type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
+import { type BusBounds, type BusOptions, resolveBusOptions, type ResolvedBusOptions } from "./nats_settings.ts";
 import { type EndCause, ReconnectPace } from "./reconnect_pace.ts";
 import { type BusConnectionOptions, BusTransport } from "./transport.ts";
 
@@ -61,6 +61,7 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
   let reported: BusConnectError | undefined;
   let isLast = false;
   for (let attempt = 1;; attempt++) {
+    const startedMs = clock.monotonicMs();
     try {
       return await connectToAny(resolved, signal, isLast ? endMs + resolved.bounds.connectTimeoutMs : endMs, clock);
     } catch (error) {
@@ -72,7 +73,8 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
         onAttempt?.({ error: reported, attempt, retryInMs: null });
         throw reported;
       }
-      const retryInMs = Math.min(pace.retryMs(endCause(error.cause)), leftMs);
+      const cause = endCause(error.cause, error.step, clock.monotonicMs() - startedMs, resolved.bounds);
+      const retryInMs = Math.min(pace.retryMs(cause), leftMs);
       isLast = retryInMs === leftMs;
       onAttempt?.({ error: reported, attempt, retryInMs });
       await clock.sleep(retryInMs, signal);
@@ -122,6 +124,7 @@ async function connectTo(
   using _ = onAbort(signal, () => lifetime.abort(signal?.reason));
   const tokens = options.auth.kind === "token-source" ? options.auth.source : undefined;
   let step: ConnectStep = "nats";
+  let dialedMs = 0;
   let core: BusCore | undefined;
   try {
     const connectionOptions: BusConnectionOptions = {
@@ -140,14 +143,18 @@ async function connectTo(
       reconnectToServer: (servers) => {
         const [next] = servers;
         if (next === undefined) throw new Error("Cannot reconnect: no server is left");
-        return { server: next, delay: core?.pace.reconnectMs(endCause(client.takeServerError()), servers.length) ?? 0 };
+        const cause = endCause(client.takeServerError(), step, systemClock.monotonicMs() - dialedMs, bounds);
+        return { server: next, delay: core?.pace.reconnectMs(cause, servers.length) ?? 0 };
       },
       noAsyncTraces: true,
       // The transport resolves names.
       resolve: false,
       dialContext: { signal: lifetime.signal, caFile, tlsRequired, onStep: (next) => step = next },
       configuredHost: new URL(server).hostname.replace(/^\[|\]$/g, ""),
-      beforeDial: async () => await tokens?.beforeLogin(),
+      beforeDial: async () => {
+        dialedMs = systemClock.monotonicMs();
+        await tokens?.beforeLogin();
+      },
       onDialFailure: (error) => core?.emit({ kind: "error", message: errorText(error) }),
       onHangUp: () => client.abortLogin(),
     };
@@ -167,9 +174,11 @@ async function connectTo(
   }
 }
 
-function endCause(error: unknown): EndCause {
+function endCause(error: unknown, step: ConnectStep, tookMs: number, bounds: BusBounds): EndCause {
   if (error instanceof errors.UserAuthenticationExpiredError) return "expired";
-  return isLoginRefusal(error) ? "refused" : "other";
+  if (isLoginRefusal(error)) return "refused";
+  // Half, because the server's own timeouts end such an attempt before ours does.
+  return (step === "tls" || step === "nats") && tookMs > bounds.connectTimeoutMs / 2 ? "stalled" : "other";
 }
 
 function newTransport(): BusTransport {

@@ -8,12 +8,16 @@
  *
  * @module
  */
-import { RECONNECT_SPREAD_MAX_MS, RECONNECT_SPREAD_PER_DEVICE_MS } from "../../contracts/limits.ts";
+import {
+  RECONNECT_SPREAD_MAX_MS,
+  RECONNECT_SPREAD_PER_DEVICE_MS,
+  STALLED_DOUBLINGS_MAX,
+} from "../../contracts/limits.ts";
 import { backoffMs } from "../deadline.ts";
 import type { ResolvedBusOptions } from "./nats_settings.ts";
 
-/** Why a connection or an attempt ended. */
-export type EndCause = "refused" | "expired" | "other";
+/** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
+export type EndCause = "refused" | "stalled" | "expired" | "other";
 
 /** The estimate shrinks slowly, because an early heartbeat or a fleet that is still returning counts too few. */
 const ESTIMATE_DECAY = 0.98;
@@ -23,6 +27,8 @@ type PaceOptions = Pick<ResolvedBusOptions, "backoff" | "deviceId">;
 export class ReconnectPace {
   readonly #options: PaceOptions;
   #pauses = 0;
+  #stalls = 0;
+  /** 0 until the second heartbeat. */
   #devices = 0;
   #revision: number | null = null;
 
@@ -37,20 +43,26 @@ export class ReconnectPace {
 
   onConnected(): void {
     this.#pauses = 0;
+    this.#stalls = 0;
   }
 
   /** The pause after a failed attempt. */
   retryMs(cause: EndCause): number {
     const { backoff, deviceId } = this.#options;
     const failures = this.#pauses++;
+    if (deviceId === undefined) return backoffMs(failures, backoff);
     // An overloaded auth callout looks like a refusal, and quick retries would keep it overloaded.
-    return backoffMs(cause === "refused" && deviceId !== undefined ? Infinity : failures, backoff);
+    const usualMs = backoffMs(cause === "refused" ? Infinity : failures, backoff);
+    if (cause !== "stalled") return usualMs;
+    // A server that is too slow for the spread wastes its time on handshakes that time out, until fewer arrive.
+    const spreadMs = this.#devices === 0 ? backoff.maxMs : this.#spreadMs();
+    return Math.max(usualMs, backoff.random() * spreadMs * 2 ** Math.min(++this.#stalls, STALLED_DOUBLINGS_MAX));
   }
 
   /** The pause before each attempt to restore a lost connection, where `servers` are tried in turn. */
   reconnectMs(cause: EndCause, servers: number): number {
     this.#revision = null;
-    const spreadMs = Math.min(this.#devices * RECONNECT_SPREAD_PER_DEVICE_MS, RECONNECT_SPREAD_MAX_MS);
+    const spreadMs = this.#spreadMs();
     if (this.#pauses === 0) {
       // A reload logs devices out with the error of a refusal. An expired login concerns this device alone.
       return Math.max(this.retryMs("other"), cause === "expired" ? 0 : this.#options.backoff.random() * spreadMs);
@@ -58,5 +70,9 @@ export class ReconnectPace {
     // Waiting the whole spread keeps each device's place in it, so arrivals are even whenever the server returns.
     const keepsPlace = cause !== "refused" && this.#pauses % servers === 0;
     return Math.max(this.retryMs(cause), keepsPlace ? spreadMs : 0);
+  }
+
+  #spreadMs(): number {
+    return Math.min(this.#devices * RECONNECT_SPREAD_PER_DEVICE_MS, RECONNECT_SPREAD_MAX_MS);
   }
 }

@@ -28,6 +28,13 @@ Deno.test("a device pauses widely after a refused login, but not after being log
   assertEquals(new ReconnectPace({ deviceId: undefined, backoff: BACKOFF }).retryMs("refused"), 500);
 });
 
+Deno.test("a stalling server widens the pauses, unless the fleet is known to be small", () => {
+  const pauses = (pace: ReconnectPace) => [1, 2, 3].map(() => pace.retryMs("stalled"));
+  assertEquals(pauses(deviceAmong(10_000)), [90_000, 180_000, 180_000]);
+  assertEquals(pauses(deviceAmong(0)), [60_000, 120_000, 120_000]);
+  assertEquals(pauses(deviceAmong(5)), [500, 1_000, 2_000]);
+});
+
 Deno.test("a dead server of a cluster does not cost another spread", () => {
   const pace = deviceAmong(10_000);
   assertEquals([1, 2, 3, 4].map(() => pace.reconnectMs("other", 3)), [45_000, 1_000, 2_000, 45_000]);

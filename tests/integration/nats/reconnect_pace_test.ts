@@ -1,0 +1,48 @@
+import { assertEquals, assertRejects } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { RECONNECT_SPREAD_PER_DEVICE_MS } from "../../../contracts/limits.ts";
+import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
+import { openTestBus, testBusOptions } from "../../nats/test_bus.ts";
+import { openTestFleet } from "../../nats/test_fleet.ts";
+
+function device(password: string) {
+  return {
+    deviceId: "a",
+    auth: { kind: "password", user: "a", password: { value: password } },
+    random: () => 1,
+  } as const;
+}
+
+Deno.test("a device paces itself by what the server shows it", async (t) => {
+  await using stack = new AsyncDisposableStack();
+  const { operator, server } = stack.adopt(await openTestFleet(), (fleet) => fleet.close());
+
+  async function firstPauseMs(password: string, connectTimeoutMs: number): Promise<unknown> {
+    const ending = new AbortController();
+    const options = testBusOptions(server, {
+      ...device(password),
+      bounds: { connectTimeoutMs, reconnectMaxMs: 30_000 },
+    });
+    const onAttempt = ({ retryInMs }: FailedAttempt) => ending.abort(new Error("seen", { cause: retryInMs }));
+    await assertRejects(() => connectBusWithin(options, { windowMs: 600_000, onAttempt, signal: ending.signal }));
+    return ending.signal.reason.cause;
+  }
+
+  await t.step("the heartbeats of others", async () => {
+    const bus = stack.adopt(await openTestBus(server, device("a-password")), (bus) => bus.close());
+    const [own, all] = [await bus.bucket(BUCKETS.deviceHeartbeat), await operator.bucket(BUCKETS.deviceHeartbeat)];
+    const beat = new Uint8Array(1);
+    await own.put("a", beat);
+    await Promise.all(Array.from({ length: 99 }, (_, index) => all.put(`other-${index}`, beat)));
+    await own.put("a", beat);
+    assertEquals(bus.core.pace.reconnectMs("other", 1), 100 * RECONNECT_SPREAD_PER_DEVICE_MS);
+  });
+
+  await t.step("a refused login", async () => assertEquals(await firstPauseMs("wrong", 15_000), 30_000));
+
+  await t.step("a stall", async () => {
+    await server.pause();
+    stack.defer(() => server.resume());
+    assertEquals(await firstPauseMs("a-password", 2_000), 60_000);
+  });
+});
