@@ -1,21 +1,16 @@
 /**
- * `callout.json`, which `fleetctl` writes and `fleet-operator auth-callout` reads. `docs/identity.md` describes it.
+ * What `fleetctl nats init` and the auth callout must agree on: which tokens admit a device, and to which account.
  *
  * @module
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import {
-  CALLOUT_REQUEST_AGE_MAX_MS,
-  IDENTITY_TEXT_MAX_CHARS,
-  ISSUER_KEYS_GAP_MS,
-  ISSUER_KEYS_REFRESH_MS,
-} from "../../contracts/limits.ts";
-import { natsSettings } from "../../lib/bus/nats_settings.ts";
-import { boundsDecoder } from "../../lib/config/bounds.ts";
+import { IDENTITY_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
-import { LOG_LEVELS } from "../../lib/log.ts";
+
+/** The NATS account to which the callout admits devices. */
+export const DEVICES_ACCOUNT = "DEVICES";
 
 /** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] as const;
@@ -23,19 +18,12 @@ const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256
 /** Claims that every user has or can ask for. Zitadel, for one, puts any requested project into `aud`. */
 const UNPRIVILEGED_CLAIMS = ["aud", "iss"];
 
-/** The compiled limits, which `bounds` may lower. */
-export const CALLOUT_BOUNDS = {
-  requestAgeMaxMs: CALLOUT_REQUEST_AGE_MAX_MS,
-  keysRefreshMs: ISSUER_KEYS_REFRESH_MS,
-  keysGapMs: ISSUER_KEYS_GAP_MS,
-};
-
 const grantedClaimName = refined(identityWord, (name, path) => {
   if (!UNPRIVILEGED_CLAIMS.includes(name)) return name;
   throw decodeError(path, `is "${name}", must be a claim that only an administrator can grant, such as a role`);
 });
 
-const tokenSettings = object({
+export const tokenSettings = object({
   /** Must equal the token's `iss`. */
   issuer: issuerUrl,
   audience: identityWord,
@@ -54,19 +42,6 @@ const tokenSettings = object({
 });
 
 export type TokenSettings = Decoded<typeof tokenSettings>;
-
-export const calloutSettings = object({
-  nats: natsSettings,
-  /** Seed of the account key that the server knows as `auth_callout.issuer`. */
-  signingKeyFile: absolutePath,
-  /** Seed of the curve key that the server knows as `auth_callout.xkey`. */
-  encryptionKeyFile: absolutePath,
-  tokens: tokenSettings,
-  logLevel: optional(oneOf(LOG_LEVELS)),
-  bounds: optional(boundsDecoder(CALLOUT_BOUNDS)),
-});
-
-export type CalloutSettings = Decoded<typeof calloutSettings>;
 
 /** Admits the service users that have a project's device role. A user's ID, which it cannot change, is the device ID. */
 export function zitadelTokenSettings(issuer: string, projectId: string): TokenSettings {

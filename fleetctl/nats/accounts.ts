@@ -17,9 +17,16 @@ import {
   type SubjectPermissions,
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/identity/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
 
-export const ACCOUNTS = { fleet: "FLEET", devices: "DEVICES", viewers: "VIEWERS", callout: "AUTH", system: "SYS" };
+export const ACCOUNTS = {
+  fleet: "FLEET",
+  devices: DEVICES_ACCOUNT,
+  viewers: "VIEWERS",
+  callout: "AUTH",
+  system: "SYS",
+};
 
 /** No device id contains `@`, so these cannot collide with a device that logs in by password. */
 export const USERS = {

@@ -14,6 +14,8 @@ import { natsAuth } from "../../lib/bus/nats_settings.ts";
 import { type IncomingRequest, serveRequests } from "../../lib/bus/serve_requests.ts";
 import { systemClock as clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import { counter, gauge } from "../metrics/exposition.ts";
+import { listen, type Monitored } from "../metrics/listener.ts";
 import type { CalloutConfig } from "./config.ts";
 import { fetchKeySet, IssuerKeys } from "./issuer_keys.ts";
 import { LOGIN_SUBJECT, type LoginRequest, openRequest, sealAnswer, SERVER_KEY_HEADER } from "./login_protocol.ts";
@@ -29,7 +31,7 @@ interface Login extends Waiting {
 /** An overloaded callout has no time to log each dropped request. */
 const DROPS_LOG_GAP_MS = 10_000;
 
-export class Callout {
+export class Callout implements Monitored {
   /** Requests by their result. */
   readonly counts = { admitted: 0, refused: 0, dropped: 0, malformed: 0 };
   readonly #config: CalloutConfig;
@@ -57,8 +59,16 @@ export class Callout {
     return this.#subscribed?.connected ? null : "waiting for NATS";
   }
 
-  /** Runs until the signal aborts and the waiting requests are answered. @throws {FleetError} `E_BUS_CLOSED` */
+  scrape(): string {
+    const logins = Object.entries(this.counts).map(([result, count]) => [{ result }, count] as const);
+    return gauge("callout_ready", "Whether the auth callout is answering logins.", this.notReady() === null) +
+      counter("callout_logins_total", "Login requests by result.", logins);
+  }
+
+  /** Runs until the signal aborts and the waiting requests are answered. @throws {FleetError} `E_BUS_CLOSED`, `E_LISTEN` */
   async run(signal: AbortSignal): Promise<void> {
+    const { metrics } = this.#config;
+    await using _listener = metrics && listen(metrics, this, this.#log);
     const ending = new AbortController();
     const firstFetch = this.#issuerKeys.refresh();
     const fetching = this.#issuerKeys.run(AbortSignal.any([signal, ending.signal]));

@@ -1,13 +1,21 @@
 /**
- * Loads `callout.json` and the keys that it names.
+ * `callout.json` and the keys that it names. `docs/identity.md` describes each setting.
  *
  * @module
  */
+import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
-import { CALLOUT_BOUNDS, type CalloutSettings, calloutSettings } from "../../fleet/identity/callout_settings.ts";
+import { absolutePath } from "../../contracts/formats.ts";
+import {
+  CALLOUT_REQUEST_AGE_MAX_MS,
+  ISSUER_KEYS_GAP_MS,
+  ISSUER_KEYS_REFRESH_MS,
+  ISSUER_RESPONSE_MAX_BYTES,
+} from "../../contracts/limits.ts";
+import { tokenSettings } from "../../fleet/identity/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
-import { natsSecretFiles } from "../../lib/bus/nats_settings.ts";
+import { natsSecretFiles, natsSettings } from "../../lib/bus/nats_settings.ts";
+import { boundsDecoder } from "../../lib/config/bounds.ts";
 import {
   ConfigError,
   MODE_WORLD_WRITABLE,
@@ -17,8 +25,32 @@ import {
   requireSecrets,
 } from "../../lib/config/read_config.ts";
 import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
+import { LOG_LEVELS } from "../../lib/log.ts";
+import { listenerSettings } from "../metrics/listener.ts";
 import { type KeySet, keySet } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
+
+/** The compiled limits, which `bounds` may lower. */
+export const CALLOUT_BOUNDS = {
+  requestAgeMaxMs: CALLOUT_REQUEST_AGE_MAX_MS,
+  keysRefreshMs: ISSUER_KEYS_REFRESH_MS,
+  keysGapMs: ISSUER_KEYS_GAP_MS,
+};
+
+export const calloutSettings = object({
+  nats: natsSettings,
+  /** Seed of the account key that the server knows as `auth_callout.issuer`. */
+  signingKeyFile: absolutePath,
+  /** Seed of the curve key that the server knows as `auth_callout.xkey`. */
+  encryptionKeyFile: absolutePath,
+  tokens: tokenSettings,
+  /** Where to serve `/healthz`, `/readyz` and `/metrics`. Default nowhere. */
+  metrics: optional(listenerSettings),
+  logLevel: optional(oneOf(LOG_LEVELS)),
+  bounds: optional(boundsDecoder(CALLOUT_BOUNDS)),
+});
+
+type CalloutSettings = Decoded<typeof calloutSettings>;
 
 export interface CalloutConfig extends CalloutSettings {
   readonly bounds: typeof CALLOUT_BOUNDS;

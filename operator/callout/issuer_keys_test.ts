@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import { CALLOUT_BOUNDS as bounds } from "../../fleet/identity/callout_settings.ts";
 import { silentLogger as log } from "../../lib/log.ts";
 import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { CALLOUT_BOUNDS as bounds } from "./config.ts";
 import { IssuerKeys, keySet } from "./issuer_keys.ts";
 
 Deno.test("keys are fetched regularly and on demand, at a bounded rate, and outlast any outage", async () => {

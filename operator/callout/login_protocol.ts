@@ -8,6 +8,7 @@ import { decodeBytes, object, oneOf, optional, text } from "../../contracts/code
 import { bounded } from "../../contracts/formats.ts";
 import { CALLOUT_REQUEST_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/identity/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
 
@@ -77,7 +78,7 @@ const EARLY_EXPIRY_SHARE = 0.1;
 function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: number): object {
   const { publish, subscribe } = devicePermissions(deviceId);
   return {
-    aud: "DEVICES",
+    aud: DEVICES_ACCOUNT,
     // Without a name, nats-server 2.10 writes the whole token to its log.
     name: deviceId,
     exp: expiresS - Math.floor(Math.max(0, expiresS - nowS) * EARLY_EXPIRY_SHARE * random),

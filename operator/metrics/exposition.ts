@@ -15,6 +15,10 @@ export function gauge(name: string, help: string, samples: readonly Sample[] | S
   return header(name, help, "gauge") + all.map((sample) => line(name, sample)).join("");
 }
 
+export function counter(name: string, help: string, samples: readonly Sample[]): string {
+  return header(name, help, "counter") + samples.map((sample) => line(name, sample)).join("");
+}
+
 /** A histogram of durations, with one label. */
 export class Histogram {
   readonly #name: string;

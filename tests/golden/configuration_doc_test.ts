@@ -7,7 +7,7 @@ import { assert, assertEquals } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
 import { type Decoder, structureOf } from "../../contracts/codec.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX, NATS_SERVERS_MAX } from "../../contracts/limits.ts";
-import { calloutSettings } from "../../fleet/identity/callout_settings.ts";
+import { calloutSettings } from "../../operator/callout/config.ts";
 import { REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
 import { operatorConfig } from "../../operator/config.ts";
 import { updaterConfig } from "../../updater/config.ts";

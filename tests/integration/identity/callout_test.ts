@@ -152,7 +152,10 @@ Deno.test("the auth callout", async (t) => {
   await t.step("shares the logins with others, but only once it has keys", async () => {
     await using first = await readyCallout(plane);
     issuer.fault = unavailable;
-    await using second = await runCallout(plane);
+    await using second = await runCallout(plane, { metrics: { port: 0 } });
+    const { port } = JSON.parse(await second.logged("serving metrics"));
+    const get = async (path: string) => await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+    assertEquals(await get("/readyz"), "waiting for the issuer's keys\n");
     await second.logged("HTTP 503");
     for (let login = 0; login < 4; login++) await logIn(plane);
     assertEquals(first.counts.admitted, 4);
@@ -162,6 +165,8 @@ Deno.test("the auth callout", async (t) => {
     assertEquals(first.counts.admitted + second.counts.admitted, logins);
     await first.stop();
     await logIn(plane);
+    assertEquals(await get("/readyz"), "ok\n");
+    assertStringIncludes(await get("/metrics"), 'callout_logins_total{result="admitted"} 2\n');
   });
 
   await t.step("does not answer requests meant for other keys, and names the server's setting", async () => {
