@@ -19,7 +19,7 @@ export const NATS_RECONNECT_MIN_MS = 500;
 /** Longest backoff between connection attempts, in ms: an outage of hours must not become a stampede when it ends. */
 export const NATS_RECONNECT_MAX_MS = 30 * SECOND_MS;
 /** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
-export const RECONNECT_SPREAD_PER_DEVICE_MS = 4.5;
+export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
 /** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
 export const RECONNECT_SPREAD_MAX_MS = 45 * SECOND_MS;
 /** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */

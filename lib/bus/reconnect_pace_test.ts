@@ -14,7 +14,7 @@ function deviceAmong(devices: number, random = BACKOFF.random): ReconnectPace {
 
 Deno.test("the first reconnect is spread by the size of the fleet", () => {
   const spreads = [0, 5, 100, 1_000, 10_000, 100_000].map((devices) => deviceAmong(devices).reconnectMs("other", 1));
-  assertEquals(spreads, [500, 500, 500, 4_500, 45_000, RECONNECT_SPREAD_MAX_MS]);
+  assertEquals(spreads, [500, 500, 500, 5_000, 45_000, RECONNECT_SPREAD_MAX_MS]);
   assertEquals(deviceAmong(10_000).reconnectMs("expired", 1), 500);
 });
 
@@ -46,7 +46,7 @@ Deno.test("neither an outage nor an emptied bucket distorts the estimate", () =>
   pace.onConnected();
   for (const revision of [9_000_000, 1, 2]) pace.onHeartbeat(revision);
   const spreadMs = pace.reconnectMs("other", 1);
-  assert(spreadMs > 4_000 && spreadMs <= 4_500, `${spreadMs}`);
+  assert(spreadMs > 4_500 && spreadMs <= 5_000, `${spreadMs}`);
 });
 
 for (const outageMs of [0, 5_000, 600_000]) {
