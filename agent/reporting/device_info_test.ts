@@ -1,6 +1,10 @@
 import { assertEquals } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import { normalBootId, parseOsRelease } from "./device_info.ts";
+import { systemClock as clock } from "../../lib/deadline.ts";
+import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
+import { info } from "../../tests/golden/fleet_documents.ts";
+import { DeviceInfoPublisher, normalBootId, parseOsRelease } from "./device_info.ts";
 
 Deno.test("parseOsRelease() reads the quotings of os-release(5)", () => {
   assertEquals(parseOsRelease('PRETTY_NAME="Debian"\nID=debian\nVERSION_ID="12"\n'), { name: "debian", version: "12" });
@@ -21,4 +25,15 @@ Deno.test("normalBootId() gives the kernel's form of what systemd or the kernel 
   assertEquals(normalBootId(`${id}\n`), id);
   assertEquals(normalBootId("another form"), "another form");
   assertEquals(normalBootId(""), "unknown");
+});
+
+Deno.test("a restarted agent keeps reporting a hold until its updater says that it has ended", async () => {
+  const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
+  const { deviceId, updater } = info;
+  const options = { deviceId, facts: { ...info, version: "1.0.0" }, runsContainers: false, bucket, clock, rereadMs: 1 };
+  const hold = { reason: "disk", until: info.updatedAt };
+  for (const [state, expected] of [[{ updater, hold }, hold], [{}, hold], [{ updater }, undefined]] as const) {
+    await new DeviceInfoPublisher(options).publish({ step: "ready", ...state });
+    assertEquals(JSON.parse(new TextDecoder().decode((await bucket.get(deviceId))?.value)).hold, expected);
+  }
 });

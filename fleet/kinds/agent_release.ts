@@ -280,7 +280,7 @@ function holdAdvice(name: string, { current, rollout, targets }: AgentReleaseSta
     CanaryFailed: [look, retry],
     CanaryRestarted: [`on ${hold.device}, see why the agent ended: journalctl -u fleet-agent`, retry],
     CanaryIncapable: [look, "fix it, and the release continues by itself"],
-    CanaryWithdrawn: ["restore the device's groups and labels, and the release continues by itself"],
+    CanaryWithdrawn: ["restore the device's groups and labels or end its hold, and the release continues by itself"],
     CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
     NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
     BrakeApplied: [`see the errors: fleetctl release devices ${name}`, "release a fixed version"],

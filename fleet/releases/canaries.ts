@@ -29,9 +29,16 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
   return status?.liveness === "Online" && status.desiredReason !== "OnHold";
 }
 
+/** Also true of a device that is up to date, whose reason does not show its hold. */
+function hasHold(status: DeviceStatus | undefined): boolean {
+  return status?.conditions?.some(({ type }) => type === "OnHold") ?? false;
+}
+
 /** @param candidates The targets that have the canary label; undefined for one that cannot be read */
 export function chooseCanaries(candidates: ReadonlyMap<string, DeviceView | undefined>): Canary[] {
-  const ids = [...candidates].filter(([, view]) => isAvailable(view?.status)).map(([id]) => id);
+  const ids = [...candidates].filter(([, view]) => isAvailable(view?.status) && !hasHold(view?.status)).map(([id]) =>
+    id
+  );
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
@@ -53,6 +60,8 @@ export function judgeCanary(canary: Canary, view: DeviceView | undefined, soakMs
     const { error, reason } = failureOf(status) ?? {};
     return held("CanaryFailed", joined([what, error ?? reason], ": ") ?? what);
   }
+  // Whoever holds a device may restart it or switch it off. That says nothing about the version, so its soak starts over.
+  if (hasHold(status)) return { canary: { id: canary.id }, state: "CanaryWithdrawn", problem: "is on hold" };
   if (canary.soak !== undefined && process !== undefined && process.id !== canary.soak.process) {
     return held("CanaryRestarted", "restarted its agent after the upgrade");
   }

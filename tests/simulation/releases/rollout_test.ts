@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
 import { bytesOf } from "../../fakes/agent_samples.ts";
 import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
 import { ARTIFACT } from "../../fakes/operator_samples.ts";
@@ -63,6 +64,21 @@ test("membership is frozen: labels change nothing, and a canary that leaves hold
   await world.until("NotHeld");
   await world.run(10);
   assertEquals(world.reached, ["c1"]);
+});
+
+test("a canary that is restarted while on hold only delays the release", async (world) => {
+  const canary = await world.add("c1");
+  await world.add("d1");
+  await start(world, { soakSeconds: 60 });
+  await world.run(30);
+  const hold = { reason: "new disk", until: "2999-01-01T00:00:00.000Z" };
+  await changeFields("hold", world.store, "Device", "c1", () => ({ hold }));
+  assertEquals(await world.until("CanaryWithdrawn"), "canary c1 is on hold");
+  canary.restart();
+  await world.run(100);
+  assertEquals(world.reached, ["c1"]);
+  await changeFields("unhold", world.store, "Device", "c1", () => ({ hold: undefined }));
+  await world.until("AllCurrent");
 });
 
 test("a canary that was labeled just before the release counts, although the watch lags", async (world) => {
