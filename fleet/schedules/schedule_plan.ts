@@ -59,13 +59,19 @@ export function openRequest({ metadata, spec }: TaskSchedule, lastRequest: strin
 }
 
 /**
- * @param run The run that {@link openRunName} names, or null. Read it from the store after reading the clock: only then
- *   does its absence prove that an expired claim came to nothing
+ * @param run The run that {@link openRunName} names, read from the store, or null
+ * @param nowMs A time after that read, by which a missing run had been deleted
+ * @param askedAtMs A time before that read. A missing run disproves a claim only if the claim had expired by then
  */
-export function planSchedule(schedule: TaskSchedule, run: TaskRun | null, nowMs: number): SchedulePlan {
+export function planSchedule(
+  schedule: TaskSchedule,
+  run: TaskRun | null,
+  nowMs: number,
+  askedAtMs = nowMs,
+): SchedulePlan {
   const { metadata, spec, status: stored } = schedule;
   const status: Draft = { ...stored, observedGeneration: metadata.generation };
-  followRun(status, run, nowMs);
+  followRun(status, run, nowMs, askedAtMs);
   const wasClaimed = status.claim !== undefined;
 
   const { problem, ticks: parsed } = readTicks(spec.schedule);
@@ -101,10 +107,10 @@ export function planSchedule(schedule: TaskSchedule, run: TaskRun | null, nowMs:
 }
 
 /** Settles the claim, or updates the record of the active run. */
-function followRun(status: Draft, run: TaskRun | null, nowMs: number): void {
+function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs: number): void {
   const { claim, lastRun } = status;
   if (claim !== undefined) {
-    if (run === null && nowMs < Date.parse(claim.expiresAt)) return;
+    if (run === null && askedAtMs < Date.parse(claim.expiresAt)) return;
     // Without a run, the trigger is open again.
     status.claim = undefined;
     if (run === null) return;

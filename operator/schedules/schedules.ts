@@ -83,10 +83,11 @@ export class Schedules {
     const { foreignWriteSettleMs, log, store, time } = this.#options;
     const schedule = await store.get("TaskSchedule", name);
     if (schedule === null) return null;
-    const nowMs = time.nowMs();
+    const askedAtMs = time.nowMs();
     const open = openRunName(schedule);
     const run = open === undefined ? null : await store.get("TaskRun", open);
-    const { againAtMs, create, status } = planSchedule(schedule, run, nowMs);
+    const nowMs = time.nowMs();
+    const { againAtMs, create, status } = planSchedule(schedule, run, nowMs, askedAtMs);
     if (!sameJson(schedule.status, status)) {
       const written = await store.replaceStatus("TaskSchedule", name, status, schedule.metadata.resourceVersion);
       if (!written.ok && !wasObserved(written)) return foreignWriteSettleMs;
