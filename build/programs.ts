@@ -51,6 +51,9 @@ const DEVICE_HEAP = ["--max-semi-space-size=1", "--max-old-space-size=64", "--no
 /* The threads on which V8 compiles and collects in the background cost 4 of the 19 MiB that a large fetch takes. */
 const UPDATER_HEAP = [...DEVICE_HEAP, "--single-threaded"];
 
+/* A kubeconfig may name any program as its login. The operator gives this up at once unless its kubeconfig does. */
+const EXEC_PLUGINS = "--allow-run";
+
 /** Every program of the product. */
 export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   "fleet-agent": {
@@ -68,7 +71,12 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
   "fleet-operator": {
     name: "fleet-operator",
     entryPoint: "operator/main.ts",
-    permissions: ["--allow-read", "--allow-net", `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,${PROXY_VARIABLES}`],
+    permissions: [
+      "--allow-read",
+      "--allow-net",
+      EXEC_PLUGINS,
+      `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
+    ],
     v8Flags: ["--max-semi-space-size=4"],
   },
   "fleetctl": {
@@ -79,7 +87,8 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       "--allow-read",
       "--allow-write",
       "--allow-net",
-      `--allow-env=FLEETCTL_*,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
+      EXEC_PLUGINS,
+      `--allow-env=FLEETCTL_*,KUBECONFIG,HOME,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     v8Flags: [],
   },

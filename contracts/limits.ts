@@ -13,6 +13,7 @@ export * from "./limits_fleetctl.ts";
 export * from "./limits_growth.ts";
 export * from "./limits_identity.ts";
 export * from "./limits_history.ts";
+export * from "./limits_kubernetes.ts";
 export * from "./limits_nats.ts";
 export * from "./limits_rollouts.ts";
 export * from "./limits_system_upgrade.ts";

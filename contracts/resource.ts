@@ -4,9 +4,9 @@
  *
  * @module
  */
-import { type Decoded, type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
+import { accepts, type Decoded, type Decoder, integer, list, object, oneOf, optional, text } from "./codec.ts";
 import { detail, instant, labels, reason, resourceName, shortText, uuid } from "./formats.ts";
-import { CONDITIONS_MAX } from "./limits.ts";
+import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
 import { described, keyedBy } from "./schema.ts";
 
 /** The API group and version. */
@@ -17,10 +17,29 @@ export const RESOURCE_KINDS = ["Device", "AgentRelease", "FleetDeployment", "Tas
 /** One of {@link RESOURCE_KINDS}. */
 export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 
+/** The annotation in which a resource keeps its identity when it moves to another store. */
+export const IDENTITY_ANNOTATION = "fleet.nationtech.io/identity";
+
+/** Decodes the annotations that the fleet reads, and drops all others. */
+export const annotations = object({
+  [IDENTITY_ANNOTATION]: described(
+    "Written by 'fleetctl export': the name, the original UID, and what to add to the generation.",
+    optional(text({
+      what: "NAME/UID/NUMBER, as 'fleetctl export' writes it",
+      maxChars: 2 * RESOURCE_NAME_MAX_CHARS,
+      pattern: /^[^/]+\/[^/]+\/-?[0-9]{1,15}$/,
+      check: (value) => accepts(uuid, value.split("/")[1]) ? undefined : "must have a lower-case UUID as its UID",
+    })),
+  ),
+});
+/** The annotations that the fleet reads. */
+export type Annotations = Decoded<typeof annotations>;
+
 /** Decodes the metadata of a stored resource. */
 export const storedMetadata = object({
   name: described("Unique among the resources of its kind.", resourceName),
   labels: described("Keys and values that selectors match.", optional(labels)),
+  annotations: described("Annotations of other tools are accepted, and ignored.", optional(annotations)),
   uid: described("Assigned by the store, never reused.", uuid),
   resourceVersion: described("Opaque: compare for equality only.", shortText),
   generation: described("Increases with every change of the spec.", integer(1)),

@@ -1,7 +1,7 @@
 import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
 import { device } from "../tests/golden/fleet_documents.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
-import { condition, conditions, storedMetadata } from "./resource.ts";
+import { condition, conditions, IDENTITY_ANNOTATION, storedMetadata } from "./resource.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
@@ -10,7 +10,8 @@ function pure(name: string, fn: () => void): void {
 const [ready] = device.status.conditions;
 
 pure("metadata and conditions: strict in every field", () => {
-  assertStrictDecoder(storedMetadata, device.metadata);
+  const annotations = { [IDENTITY_ANNOTATION]: `web/${device.metadata.uid}/-2` };
+  assertStrictDecoder(storedMetadata, { ...device.metadata, annotations });
   assertStrictDecoder(condition, ready);
 });
 

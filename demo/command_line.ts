@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 
 /** What `--help` prints. */
-export const HELP_TEXT = `usage: ./dev demo [--auth] [--keep] [--plain]
+export const HELP_TEXT = `usage: ./dev demo [--auth] [--keep] [--plain] [--kubernetes]
 
 Runs a whole fleet on this machine: nats-server, an HTTPS artifact host, the operator, and five devices with an updater
 and an agent each. These are the real programs. The demo needs no root, takes under a minute and cleans up after itself.
@@ -19,10 +19,11 @@ What you will see:
 It ends with timings for upgrades, agent downtime and rollbacks.
 
 Options:
-  --auth    secure the fleet as in production: TLS, a token issuer, the auth callout and a key for each device
-  --keep    keep the fleet running until Ctrl-C, and show how to use it with fleetctl
-  --plain   print a line per change instead of a live table (the default without a terminal, or with NO_COLOR)
-  --help    show this help
+  --auth        secure the fleet as in production: TLS, a token issuer, the auth callout and a key for each device
+  --keep        keep the fleet running until Ctrl-C, and show how to use it with fleetctl
+  --plain       print a line per change instead of a live table (the default without a terminal, or with NO_COLOR)
+  --kubernetes  keep the resources in a real Kubernetes API server, which ./dev setup --all installs
+  --help        show this help
 
 Exit codes:
   0    all checks passed
@@ -40,7 +41,13 @@ Lines that start with $ are commands you could type yourself. Terms:
 export type DemoInvocation =
   | { readonly kind: "help" }
   | { readonly kind: "usage"; readonly problem: string }
-  | { readonly kind: "run"; readonly auth: boolean; readonly keep: boolean; readonly plain: boolean };
+  | {
+    readonly kind: "run";
+    readonly auth: boolean;
+    readonly keep: boolean;
+    readonly plain: boolean;
+    readonly kubernetes?: boolean;
+  };
 
 /**
  * Reads the command line.
@@ -49,16 +56,17 @@ export type DemoInvocation =
  */
 export function parseDemoArgs(args: readonly string[]): DemoInvocation {
   try {
-    const { values } = parseArgs({
+    const { values: { help, ...options } } = parseArgs({
       args: [...args],
       options: {
         auth: { type: "boolean", default: false },
         keep: { type: "boolean", default: false },
         plain: { type: "boolean", default: false },
+        kubernetes: { type: "boolean" },
         help: { type: "boolean", short: "h", default: false },
       },
     });
-    return values.help ? { kind: "help" } : { kind: "run", auth: values.auth, keep: values.keep, plain: values.plain };
+    return help ? { kind: "help" } : { kind: "run", ...options };
   } catch (error) {
     if (error instanceof TypeError) return { kind: "usage", problem: error.message };
     throw error;

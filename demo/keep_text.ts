@@ -10,6 +10,7 @@ export interface KeptFleet {
   readonly manifests: string;
   readonly configFile: string;
   readonly natsUrl: string;
+  readonly kubeconfig?: string | undefined;
 }
 
 /**
@@ -17,7 +18,8 @@ export interface KeptFleet {
  *
  * @param fleet Where things stand
  */
-export function keepText({ directory, manifests, configFile, natsUrl }: KeptFleet): string {
+export function keepText({ directory, manifests, configFile, natsUrl, kubeconfig }: KeptFleet): string {
+  const kubectl = kubeconfig ? `  kubectl --kubeconfig ${kubeconfig} get fleet\n` : "";
   return `
 The fleet keeps running until you press Ctrl-C here. In another terminal:
 
@@ -28,7 +30,7 @@ The fleet keeps running until you press Ctrl-C here. In another terminal:
   fleetctl describe device device-3           # show one device's upgrade history
   fleetctl get releases                       # show rollout progress
   fleetctl watch devices                      # follow changes
-
+${kubectl}
   fleetctl delete release agent-2-0           # the next priority wins: device-2 returns to 1.3.0;
                                               # the others stay, since their next release has failed on them
   fleetctl apply -f agent-2-0.yaml            # upgrade device-2 to 2.0.0 again

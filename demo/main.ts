@@ -3,7 +3,8 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
+import { missingApiServer } from "../tests/kubernetes/api_server.ts";
 import { type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";
 import { runDemo } from "./run_demo.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";
@@ -35,7 +36,11 @@ function stopOnDefects(stopping: AbortController): void {
   globalThis.addEventListener("unhandledrejection", (event) => onDefect(event, event.reason));
 }
 
-async function run({ auth, keep, plain }: Extract<DemoInvocation, { kind: "run" }>): Promise<number> {
+async function run(
+  { auth, keep, kubernetes = false, plain }: Extract<DemoInvocation, { kind: "run" }>,
+): Promise<number> {
+  const missing = kubernetes ? missingApiServer() : null;
+  if (missing !== null) throw new FleetError(`Cannot use --kubernetes: ${missing}`, { code: "E_USAGE" });
   const stopping = new AbortController();
   const directory = await makeDemoDirectory();
   stopOnSignals(stopping, directory);
@@ -43,7 +48,7 @@ async function run({ auth, keep, plain }: Extract<DemoInvocation, { kind: "run" 
   const screen = openScreen(plain, () => stopping.abort(new Stopped("Output closed", EXIT.outputClosed)));
   let keepsLogs = true;
   try {
-    const passed = await runDemo({ directory, screen, keep, auth, signal: stopping.signal });
+    const passed = await runDemo({ directory, screen, keep, auth, kubernetes, signal: stopping.signal });
     keepsLogs = !passed;
     return passed ? EXIT.ok : EXIT.wrong;
   } catch (error) {

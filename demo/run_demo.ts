@@ -27,6 +27,8 @@ export interface DemoOptions {
   readonly keep: boolean;
   /** Whether devices log in through the auth callout. */
   readonly auth: boolean;
+  /** Whether the resources are in a Kubernetes API server. */
+  readonly kubernetes: boolean;
   /** Ends the demo; everything is stopped, and its reason is thrown unless the story had been told to its end. */
   readonly signal: AbortSignal;
 }
@@ -37,11 +39,12 @@ export interface DemoOptions {
  * @param options How
  * @returns whether every check passed
  */
-export async function runDemo({ directory, screen, keep, auth, signal }: DemoOptions): Promise<boolean> {
+export async function runDemo({ directory, screen, keep, auth, kubernetes, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
   screen.lines("Harmony Fleet: a whole fleet on this machine. See ./dev demo --help for details.\n");
-  const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what), auth);
+  const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what), { auth, kubernetes });
   screen.activity(null);
+  if (world.cluster) screen.lines(`Its resources are in the Kubernetes API server at ${world.cluster.server.url}.\n`);
   const board = new Board(world.fleet, screen);
   try {
     const story = new Story(world, screen, board, signal);
@@ -114,6 +117,7 @@ async function stayUp({ screen, world, signal }: Story): Promise<void> {
     manifests: world.manifests,
     configFile: world.fleetctl.configFile,
     natsUrl: world.auth?.plane.url ?? world.fleet.server.url,
+    kubeconfig: world.cluster?.kubeconfig,
   }));
   if (signal.aborted) return;
   await aborted(signal);

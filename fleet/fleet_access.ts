@@ -78,6 +78,8 @@ export type DeploymentScope = { readonly deploymentId: string } | { readonly dev
 /** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
 export interface FleetAccess {
   readonly store: ResourceStore;
+  /** Whether this is the embedded store of a fleet whose operator uses Kubernetes. */
+  readonly isStoreUnused?: boolean;
   /** Whether this client sends its own login unencrypted. */
   readonly loginInClear: boolean;
   /** The broker's time in ms since the epoch, or the local time if the broker does not report one. */

@@ -64,6 +64,11 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_MANIFEST: [EXIT.badDocument],
   E_OUTPUT_CLOSED: [EXIT.outputClosed],
   E_STORE_MALFORMED: [EXIT.error, "remove it with 'fleetctl delete', then apply its manifest again"],
+  E_STORE_AUTH: [EXIT.refused, "check the login and the namespace: kubectl auth can-i --list"],
+  E_STORE_NOT_INSTALLED: [EXIT.unreachable, "install the namespace and the CRDs: kubectl apply -k deploy/kubernetes"],
+  E_STORE_REFUSED: [EXIT.error, "if the API server does not know a field, apply the CRDs of this version"],
+  E_STORE_UNREACHABLE: [EXIT.unreachable, "check that kubectl reaches the cluster with the same kubeconfig"],
+  E_STORE_UNKNOWN_OUTCOME: [EXIT.unreachable, CONNECTION_LOST],
 
   E_BUS_CONFIG: [EXIT.usage],
   E_BUS_AUTH: [EXIT.refused],

@@ -19,6 +19,7 @@ import { addDevice } from "./commands/device.ts";
 import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
 import { addNats } from "./commands/nats.ts";
+import { addExport, addImport } from "./commands/move.ts";
 import { addRelease } from "./commands/release.ts";
 import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
@@ -47,6 +48,8 @@ const COMMANDS = [
   addSchedule,
   addArtifact,
   addNats,
+  addExport,
+  addImport,
 ];
 
 const DESCRIPTION = `Manage a fleet of devices. A fleet has these kinds of resources:
@@ -68,8 +71,10 @@ Getting started:
 
 Options override environment variables, which override the configuration file.
   Variables:  FLEETCTL_SERVERS (comma-separated), FLEETCTL_USER, FLEETCTL_PASSWORD_FILE,
-              FLEETCTL_TOKEN_FILE, FLEETCTL_CREDS_FILE, FLEETCTL_CA_FILE, FLEETCTL_CONFIG
-  File keys:  servers, user, passwordFile, tokenFile, credentialsFile, caFile
+              FLEETCTL_TOKEN_FILE, FLEETCTL_CREDS_FILE, FLEETCTL_CA_FILE, FLEETCTL_CONFIG,
+              FLEETCTL_KUBECONFIG, FLEETCTL_CONTEXT, FLEETCTL_NAMESPACE
+  File keys:  servers, user, passwordFile, tokenFile, credentialsFile, caFile,
+              kubeconfig, context, namespace
 
 Exit codes:
 ${EXIT_MEANINGS.map(([code, meaning]) => `  ${String(code).padStart(3)}  ${meaning}`).join("\n")}`;
@@ -140,6 +145,9 @@ function addConnectionOptions(root: Command): void {
     .option("--token-file <file>", "log in with the token in this file")
     .option("--creds-file <file>", "log in with this NATS credentials file")
     .option("--ca-file <file>", "also trust these CAs (PEM), and require TLS")
+    .option("--kubeconfig <file>", "use the resources in this Kubernetes cluster")
+    .option("--context <name>", "use Kubernetes, with this kubeconfig context")
+    .option("-n, --namespace <name>", "use Kubernetes, in this namespace")
     .option("--config <file>", "read connection settings from this JSON file")
     .option("--timeout <seconds>", "how long to wait for the server (default: 15)")
     // Parsed late, because `wait` gives the option a meaning of its own.

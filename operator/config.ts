@@ -16,7 +16,16 @@
  *
  * @module
  */
-import { type Decoded, type Decoder, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
+import {
+  type Decoded,
+  decodeError,
+  type Decoder,
+  integer,
+  object,
+  oneOf,
+  optional,
+  refined,
+} from "../contracts/codec.ts";
 import {
   FLEET_SIZE_DEFAULT,
   FLEET_SIZE_MAX,
@@ -31,6 +40,14 @@ import {
   STALE_AFTER_MS,
   STATUS_WRITE_INTERVAL_MS,
 } from "../contracts/limits.ts";
+import { absolutePath, shortText } from "../contracts/formats.ts";
+import {
+  type ClusterAccess,
+  inClusterAccess,
+  namespaceName,
+  readKubeconfig,
+  SERVICE_ACCOUNT_DIRECTORY,
+} from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
@@ -59,8 +76,26 @@ export type OperatorBounds = Required<Decoded<typeof bounds>>;
 /** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups`. */
 export const GROUP_SOURCES = ["device-spec", "bucket"] as const;
 
+const kubernetesSettings = refined(
+  object({
+    /** Default the pod's service account. */
+    kubeconfig: optional(absolutePath),
+    context: optional(shortText),
+    /** Default that of the context or the pod. */
+    namespace: optional(namespaceName),
+    /** Default {@link SERVICE_ACCOUNT_DIRECTORY}. */
+    serviceAccountDirectory: optional(absolutePath),
+  }),
+  (value, path) => {
+    if (value.context === undefined || value.kubeconfig !== undefined) return value;
+    throw decodeError(`${path}.context`, "requires kubeconfig");
+  },
+);
+
 const operatorConfigShape = object({
   nats: natsSettings,
+  /** Keeps the resources in a Kubernetes namespace. Default in NATS. */
+  kubernetes: optional(kubernetesSettings),
   /** Devices that the buckets are sized for. Default {@link FLEET_SIZE_DEFAULT}. */
   fleetSize: optional(integer(1, FLEET_SIZE_MAX)),
   /** Replicas of every bucket; the cluster needs at least as many servers. Default 1. */
@@ -78,6 +113,7 @@ const operatorConfigShape = object({
 /** The configuration with its defaults filled in. */
 export interface OperatorConfig {
   readonly nats: NatsSettings;
+  readonly kubernetes?: Decoded<typeof kubernetesSettings>;
   readonly fleetSize: number;
   readonly replicas: 1 | 3 | 5;
   readonly groups: { readonly source: (typeof GROUP_SOURCES)[number] };
@@ -89,6 +125,7 @@ export interface OperatorConfig {
 /** Decodes `operator.json` and fills its defaults in. */
 export const operatorConfig: Decoder<OperatorConfig> = refined(operatorConfigShape, (value) => ({
   nats: value.nats,
+  ...(value.kubernetes && { kubernetes: value.kubernetes }),
   fleetSize: value.fleetSize ?? FLEET_SIZE_DEFAULT,
   replicas: value.replicas ?? 1,
   groups: value.groups ?? { source: "device-spec" },
@@ -102,4 +139,14 @@ export async function loadConfig(path: string): Promise<OperatorConfig> {
   const config = await readConfig(path, operatorConfig);
   await requireSecrets(path, natsSecretFiles(config.nats));
   return config;
+}
+
+/** Undefined for the embedded store. @throws {FleetError} `E_CONFIG` */
+export async function clusterOf(
+  { kubernetes }: Pick<OperatorConfig, "kubernetes">,
+): Promise<ClusterAccess | undefined> {
+  if (kubernetes === undefined) return undefined;
+  const { kubeconfig, namespace, serviceAccountDirectory = SERVICE_ACCOUNT_DIRECTORY } = kubernetes;
+  if (kubeconfig !== undefined) return await readKubeconfig([kubeconfig], kubernetes);
+  return await inClusterAccess((name) => Deno.env.get(name), serviceAccountDirectory, namespace);
 }

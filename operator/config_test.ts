@@ -24,7 +24,7 @@ Deno.test("every problem is named at once, typos included", () => {
     "fleetSize: must be an integer, not a string",
     "replicas: is 2, must be one of 1, 3, 5",
     `bounds.lostAfterMs: is 0, must be from 1 to ${DEFAULT_BOUNDS.lostAfterMs}`,
-    "fleetsize: is unknown, expected one of nats, fleetSize, replicas, groups, metrics, logLevel, bounds",
+    "fleetsize: is unknown, expected one of nats, kubernetes, fleetSize, replicas, groups, metrics, logLevel, bounds",
   ]);
 });
 

@@ -15,7 +15,7 @@ import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
 import { Callout } from "./callout/callout.ts";
 import { loadCalloutConfig } from "./callout/config.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
-import { loadConfig, type OperatorConfig } from "./config.ts";
+import { clusterOf, loadConfig, type OperatorConfig } from "./config.ts";
 import { runOperator } from "./run_operator.ts";
 import { logStatesMax } from "./runtime/documents.ts";
 
@@ -61,7 +61,13 @@ function failToLoad(error: unknown, log: Logger): never {
   throw error;
 }
 
+/** Only a kubeconfig's exec plugin needs this permission, which would let a compromised process escape all others. */
+function forbidSubprocesses(): void {
+  Deno.permissions.revokeSync({ name: "run" });
+}
+
 async function runCallout(configPath: string, startLog: Logger, signal: AbortSignal): Promise<number> {
+  forbidSubprocesses();
   const config = await loadCalloutConfig(configPath).catch((error) => failToLoad(error, startLog));
   const log = createLogger({ level: config.logLevel ?? "info", fields: { program: "fleet-operator auth-callout" } });
   await new Callout(config, log).run(signal);
@@ -70,11 +76,14 @@ async function runCallout(configPath: string, startLog: Logger, signal: AbortSig
 
 async function run(configPath: string, observe: boolean, startLog: Logger, signal: AbortSignal): Promise<number> {
   const config = await loadConfig(configPath).catch((error) => failToLoad(error, startLog));
+  const cluster = await clusterOf(config);
+  if (cluster?.exec === undefined) forbidSubprocesses();
   const statesMax = logStatesMax(config.fleetSize);
   const log = createLogger({ level: config.logLevel, fields: { program: "fleet-operator" }, statesMax });
   try {
     await runOperator({
       config,
+      cluster,
       observe: observe ? (line) => print(`${line}\n`) : undefined,
       observeOnHold: (line) => print(`${line}\n`),
       connect: (ending) => connect(config, log, ending),

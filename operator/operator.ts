@@ -85,8 +85,11 @@ export class Operator {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
     };
-    this.#devices = new Devices({ ...context, bounds, releases, onPlacement });
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
+    // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
+    const isLost = (id: string) =>
+      shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
+    this.#devices = new Devices({ ...context, bounds, releases, onPlacement, isLost });
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules(context);
@@ -177,6 +180,9 @@ export class Operator {
       // Unlike an outage, a full bucket needs a person. Its message names the bucket but no key, so it is logged once.
       if (code === "E_BUS_FULL") {
         return log.state(`full ${what}`, "cannot reconcile", { what, code, error: errorText(error) }, "error");
+      }
+      if (code === "E_STORE_AUTH") {
+        return log.state(`login ${what}`, "the API server refuses a request: check login and RBAC", { what }, "error");
       }
       // An outage is logged once for all keys; any other error is logged for its key.
       if (retry === "transient") return log.state(`reconcile ${what}`, "cannot reconcile now", { what, code }, "warn");

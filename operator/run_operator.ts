@@ -6,7 +6,9 @@
 import { BUCKET_SPECS } from "../contracts/buckets.ts";
 import { BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
+import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { openStore } from "../fleet/stores/open_store.ts";
+import type { ResourceStore } from "../fleet/stores/port.ts";
 import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
@@ -22,6 +24,8 @@ import { PACING } from "./runtime/work_queue.ts";
 /** The program's dependencies and settings. */
 export interface RunOptions {
   readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "metrics" | "replicas">;
+  /** Selects the Kubernetes store. */
+  readonly cluster?: ClusterAccess | undefined;
   /** Turns on observe mode, and receives each write instead of NATS. */
   readonly observe?: ((line: string) => void) | undefined;
   /** Receives each write while a restore keeps the operator in observe mode. */
@@ -105,7 +109,8 @@ async function serve(
     await untilDone("create the buckets", ensure, log, signal);
   }
   monitor.bus = bus;
-  const store = await untilDone("open the resource store", () => openStore({ bus }), log, signal);
+  const store = await untilDone("open the resource store", () => openOperatorStore(bus, options), log, signal);
+  using _store = { [Symbol.dispose]: () => store.close?.() };
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
@@ -120,10 +125,25 @@ async function serve(
     observe: observe !== undefined,
     fleetSize,
     groups: groups.source,
+    namespace: store.namespace,
   });
   using _ = monitor.follow(() => operator.state);
   await operator.run(signal);
   log.info("operator stopped");
+}
+
+function openOperatorStore(bus: Bus, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {
+  return openStore({
+    bus,
+    cluster,
+    role: observe === undefined ? "operator" : "observer",
+    clusterOptions: {
+      onWatchState: (watch, error) =>
+        error === undefined
+          ? log.state(`watch ${watch}`, "watching again", { watch })
+          : log.state(`watch ${watch}`, "cannot watch", { watch, code: error.code, error: errorText(error) }, "warn"),
+    },
+  });
 }
 
 /** Retries work that needs the broker. Rejects with the signal's reason if it aborts. */

@@ -10,11 +10,14 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { openStore } from "../../fleet/stores/open_store.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
 import type { AgentBuild } from "../../tests/fleet/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../tests/fleet/fleet.ts";
 import { FleetOperator } from "../../tests/fleet/fleet_operator.ts";
 import { FleetctlProgram } from "../../tests/fleet/fleetctl_program.ts";
+import { ApiServer } from "../../tests/kubernetes/api_server.ts";
+import { adminLogin, installCrds, type NamespaceLogin, operatorLogin } from "../../tests/kubernetes/fleet_namespace.ts";
 import { type DemoAuth, startDemoAuth } from "./demo_auth.ts";
 import { devicesManifest, releaseManifest, type ReleaseText } from "./manifests.ts";
 import { killOwnProcesses } from "./own_processes.ts";
@@ -47,6 +50,19 @@ export interface ReleasePlan {
   readonly priority?: number;
 }
 
+/** The API server of `--kubernetes`, and the administrator's login. */
+interface DemoCluster extends NamespaceLogin {
+  readonly server: ApiServer;
+  readonly operator: NamespaceLogin;
+}
+
+async function startCluster(directory: string, undo: AsyncDisposableStack): Promise<DemoCluster> {
+  const server = undo.adopt(await ApiServer.start(directory), (server) => server.stop());
+  await installCrds(server);
+  const admin = await adminLogin(server, "harmony-fleet");
+  return { ...admin, server, operator: await operatorLogin(server, admin.access.namespace) };
+}
+
 /** A running fleet. */
 export class DemoWorld {
   readonly fleet: Fleet;
@@ -56,16 +72,19 @@ export class DemoWorld {
   readonly auth: DemoAuth | null;
   /** Directory of the documents; commands run in it. */
   readonly manifests: string;
-  readonly #store: EmbeddedStore;
+  readonly cluster: DemoCluster | undefined;
+  readonly #store: ResourceStore;
 
   private constructor(
     fleet: Fleet,
     operator: FleetOperator,
     fleetctl: FleetctlProgram,
-    store: EmbeddedStore,
+    store: ResourceStore,
     auth: DemoAuth | null,
+    cluster: DemoCluster | undefined,
   ) {
     this.auth = auth;
+    this.cluster = cluster;
     this.fleet = fleet;
     this.operator = operator;
     this.fleetctl = fleetctl;
@@ -85,13 +104,15 @@ export class DemoWorld {
     directory: string,
     signal: AbortSignal,
     onStep: (what: string) => void,
-    withAuth: boolean,
+    { auth: withAuth, kubernetes }: Readonly<Record<"auth" | "kubernetes", boolean>>,
   ): Promise<DemoWorld> {
     onStep("building the four programs");
     await Promise.all(Object.values(PROGRAMS).map(({ name, entryPoint }) => bundleProgram({ name, entryPoint })));
     signal.throwIfAborted();
-    onStep("starting nats-server, the artifact host and five devices");
     await using undo = new AsyncDisposableStack();
+    if (kubernetes) onStep("starting etcd and the Kubernetes API server");
+    const cluster = kubernetes ? await startCluster(directory, undo) : undefined;
+    onStep("starting nats-server, the artifact host and five devices");
     const auth = withAuth ? await startDemoAuth(directory, DEVICE_IDS) : null;
     undo.use(auth?.plane);
     const updaterBounds = { ...FAST_UPDATER, startTimeoutMs: START_TIMEOUT_MS };
@@ -101,12 +122,17 @@ export class DemoWorld {
     const { server: { url }, operatorPassword: password } = fleet;
     const login = { directory, servers: [url], user: "operator", password };
     const operator = undo.use(
-      await FleetOperator.create({ ...login, ...auth?.operatorLogin, fleetSize: DEVICE_IDS.length }),
+      await FleetOperator.create({
+        ...login,
+        ...auth?.operatorLogin,
+        fleetSize: DEVICE_IDS.length,
+        kubeconfig: cluster?.operator.kubeconfig,
+      }),
     );
     operator.start();
-    const fleetctl = await FleetctlProgram.create({ ...login, ...auth?.adminLogin });
-    const store = new EmbeddedStore(await fleet.bus.bucket(BUCKETS.resources));
-    const world = new DemoWorld(fleet, operator, fleetctl, store, auth);
+    const fleetctl = await FleetctlProgram.create({ ...login, ...auth?.adminLogin, kubeconfig: cluster?.kubeconfig });
+    const store = await openStore({ bus: fleet.bus, cluster: cluster?.access });
+    const world = new DemoWorld(fleet, operator, fleetctl, store, auth, cluster);
     await Deno.mkdir(world.manifests);
     await Deno.writeTextFile(`${world.manifests}/devices.yaml`, devicesManifest(DEVICE_IDS, GROUP));
     signal.throwIfAborted();
@@ -168,6 +194,8 @@ export class DemoWorld {
     try {
       await Promise.all([this.operator.stop(), this.fleet.close()]);
       await this.auth?.plane[Symbol.asyncDispose]();
+      this.#store.close?.();
+      await this.cluster?.server.stop();
     } finally {
       await killOwnProcesses(this.directory);
     }

@@ -15,6 +15,7 @@ import { waitUntil } from "../../tests/nats/wait_until.ts";
 export function runsProgramOf(args: readonly string[], directory: string): boolean {
   const program = args[0]?.slice(args[0].lastIndexOf("/") + 1);
   if (program === "nats-server") return args.includes(`${directory}/nats/server.conf`);
+  if (program === "etcd" || program === "kube-apiserver") return args.some((arg) => arg.includes(`=${directory}/`));
   if (program !== "deno") return false;
   return args.some((arg) =>
     arg === `${directory}/fleet-operator` || arg === `${directory}/fleet-updater` ||

@@ -73,6 +73,7 @@ export function recordingStore(
     return written;
   }
   return {
+    namespace: store.namespace,
     get: (...args) => store.get(...args),
     list: (...args) => store.list(...args),
     changes: (...args) => store.changes(...args),

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type DeploymentPhase,
   type DeploymentStatus,
@@ -125,6 +126,7 @@ function describe(deployment: FleetDeployment, nowMs: number): Description {
     ...metadataFields(metadata, nowMs),
     ["UID", metadata.uid],
     ["Generation", String(metadata.generation)],
+    ["On devices", metadata.annotations && identityText(metadata)],
     ...placementFields(spec),
     ["State", stateCell(deployment)],
     ["Last error", toned(status?.lastError, "bad")],
@@ -209,4 +211,9 @@ export function deploymentStatusColumns(nowMs: number): Column<DeploymentOnDevic
 function okText({ containers }: DeploymentStatus): string {
   const ok = containers.filter(({ state }) => state === "running" || state === "completed");
   return `${ok.length}/${containers.length}`;
+}
+
+function identityText(metadata: FleetDeployment["metadata"]): string {
+  const { generation, uid } = resourceIdentity(metadata);
+  return `${uid}, generation ${generation}`;
 }

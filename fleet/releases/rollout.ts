@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
@@ -36,7 +37,7 @@ export function rolloutIdentity(spec: AgentReleaseSpec): string {
 }
 
 export function isRolloutOf({ metadata, spec }: AgentRelease, record: RolloutRecord): boolean {
-  return record.releaseUid === metadata.uid && record.identity === rolloutIdentity(spec);
+  return record.releaseUid === resourceIdentity(metadata).uid && record.identity === rolloutIdentity(spec);
 }
 
 /** Whether an operator that knew no rollouts has already acted on this spec. */
@@ -48,10 +49,10 @@ export function predatesRollouts({ metadata, status }: AgentRelease): boolean {
 export function currentRollout(release: AgentRelease, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
   if (stored !== undefined && isRolloutOf(release, stored)) return stored;
   const { metadata, spec, status } = release;
-  const earlier = stored?.releaseUid === metadata.uid ? stored : undefined;
+  const earlier = stored?.releaseUid === resourceIdentity(metadata).uid ? stored : undefined;
   const fresh: RolloutRecord = {
     schema: ROLLOUT_SCHEMA,
-    releaseUid: metadata.uid,
+    releaseUid: resourceIdentity(metadata).uid,
     identity: rolloutIdentity(spec),
     rule: "Undecided",
     startedAt: new Date(nowMs).toISOString(),
@@ -237,7 +238,7 @@ function unheld({ hold: _hold, brakedAfter: _brakedAfter, ...record }: RolloutRe
  */
 export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
   const hex = sha256Hex(
-    [metadata.uid, metadata.generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
+    [resourceIdentity(metadata).uid, metadata.generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
   );
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`;
 }

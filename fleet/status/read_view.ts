@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { STALE_AFTER_MS } from "../../contracts/limits.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { deploymentTargetState } from "../deployments/deployment_counts.ts";
@@ -34,7 +35,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
   const problems = [usage.problem, await readOverdueWork(view, fleet, listedAtMs)];
   for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
   for (const { metadata, status } of view.deployments.values()) {
-    if (status?.failed) problems.push(await readDeploymentTally(view, fleet, metadata.uid));
+    if (status?.failed) problems.push(await readDeploymentTally(view, fleet, resourceIdentity(metadata).uid));
   }
   return { view, unchecked: [...new Set(problems)].filter((problem) => problem !== undefined) };
 }

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import {
@@ -141,7 +142,7 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
 }
 
 function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
-  const { metadata: { creationTimestamp, name, uid }, status } = deployment;
+  const { metadata: { creationTimestamp, name }, status } = deployment;
   if (status === undefined || deploymentState(deployment) !== "Degraded") return;
   const { failed, lastError, targets } = status;
   const since = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
@@ -151,7 +152,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
       nowMs - Date.parse(since) >= DEPLOYMENT_FAILING_AFTER_MS,
     subject: `deployment/${name}`,
     what: `${failed} of ${counted(targets, "device")} cannot run it`,
-    why: failureLines(view.deploymentTallies.get(uid), lastError),
+    why: failureLines(view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid), lastError),
     since,
     next: "Containers that are already running stay up, and devices retry by themselves where that can help",
     command: `fleetctl deployment devices ${name} --phase failed`,

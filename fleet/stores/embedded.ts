@@ -4,15 +4,16 @@
  *
  * @module
  */
-import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { defined } from "../../contracts/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { BusEntry, KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type { Labels } from "../kinds/kind.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type {
   ChangesSpan,
+  OnMalformed,
   ResourceInput,
   ResourceOf,
   ResourceStore,
@@ -33,12 +34,11 @@ import {
   resourceOfParts,
   type StoredDocument,
 } from "./resource_document.ts";
-import { bounded, labels as labelsFormat } from "../../contracts/formats.ts";
+import { checkInput, type Rewrite, rewriteEffect, specChange } from "./write_rules.ts";
 
 /** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
-  /** Called for each malformed document that `list` skips. */
-  readonly onMalformed?: (kind: ResourceKind, name: string, problem: string) => void;
+  readonly onMalformed?: OnMalformed;
   /** Wall clock for `creationTimestamp`, in ms since the epoch. Default the system's. */
   readonly nowMs?: () => number;
   /** Default random UUIDs. */
@@ -48,7 +48,7 @@ export interface EmbeddedStoreOptions {
 /** The resource store on a bucket that exists. */
 export class EmbeddedStore implements ResourceStore {
   readonly #bucket: KvBucket;
-  readonly #onMalformed: NonNullable<EmbeddedStoreOptions["onMalformed"]>;
+  readonly #onMalformed: OnMalformed;
   readonly #nowMs: () => number;
   readonly #newUid: () => string;
 
@@ -93,12 +93,12 @@ export class EmbeddedStore implements ResourceStore {
   }
 
   async create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>> {
-    const { labels, spec } = checkInput(kind, input);
+    const { annotations, labels, spec } = checkInput(kind, input);
     const parts: DocumentParts<K> = {
       kind,
       metadata: {
         name: input.name,
-        labels,
+        ...defined({ labels, annotations }),
         uid: this.#newUid(),
         generation: 1,
         creationTimestamp: new Date(this.#nowMs()).toISOString(),
@@ -114,8 +114,8 @@ export class EmbeddedStore implements ResourceStore {
     input: ResourceInput<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
-    const { labels, spec } = checkInput(kind, input);
-    return await this.#rewrite(kind, input.name, resourceVersion, () => ({ labels, spec, document: spec }));
+    const rewrite = checkInput(kind, input);
+    return await this.#rewrite(kind, input.name, resourceVersion, () => rewrite);
   }
 
   async changeSpec<K extends ResourceKind>(
@@ -124,38 +124,31 @@ export class EmbeddedStore implements ResourceStore {
     members: SpecMembers<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
-    return await this.#rewrite(kind, name, resourceVersion, ({ parts: { metadata, spec } }) => {
-      const document = { ...(spec as object), ...members };
-      return { labels: metadata.labels, spec: KINDS[kind].spec(document, "spec"), document };
-    });
+    const change = ({ parts, resource }: StoredDocument<K>) => specChange(kind, resource, parts.spec, members);
+    return await this.#rewrite(kind, name, resourceVersion, change);
   }
 
-  /** Replaces labels and spec. `document` is the spec as stored, including members that this version does not know. */
   async #rewrite<K extends ResourceKind>(
     kind: K,
     name: string,
     resourceVersion: string,
-    change: (
-      stored: StoredDocument<K>,
-    ) => { readonly labels: Labels; readonly spec: ResourceOf[K]["spec"]; readonly document: unknown },
+    change: (stored: StoredDocument<K>) => Rewrite<K>,
   ): Promise<StoreWrite<K>> {
     const current = await this.#read(kind, name);
     if (current === null) return { ok: false, why: "not-found" };
     const { resource, parts } = current;
     if (resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
-    const { labels, spec, document } = change(current);
-    const specChanged = canonicalJson(resource.spec) !== canonicalJson(spec);
-    const { immutable } = KINDS[kind];
-    if (specChanged && immutable !== undefined) {
-      throw new FleetError(immutable, { code: "E_STORE_IMMUTABLE", failureClass: "policy", field: "spec" });
-    }
-    const labelsChanged = canonicalJson(resource.metadata.labels) !== canonicalJson(labels);
+    const rewrite = change(current);
+    const effect = rewriteEffect(kind, resource, rewrite);
     // As in Kubernetes: a write that changes nothing writes nothing.
-    if (!specChanged && !labelsChanged) return { ok: true, resource };
+    if (effect === "none") return { ok: true, resource };
+    const { document, labels } = rewrite;
+    const annotations = rewrite.annotations && { ...parts.metadata.annotations, ...rewrite.annotations };
+    const specChanged = effect === "spec";
     const generation = parts.metadata.generation + (specChanged ? 1 : 0);
     return await this.#update({
       ...parts,
-      metadata: { ...parts.metadata, labels, generation },
+      metadata: { ...parts.metadata, ...defined({ labels, annotations, generation }) },
       spec: specChanged ? document : parts.spec,
     }, resourceVersion);
   }
@@ -202,18 +195,6 @@ export class EmbeddedStore implements ResourceStore {
     const result = await this.#bucket.update(key, encodeDocument(parts), Number(resourceVersion));
     return written(parts, result, "conflict");
   }
-}
-
-/** Validates a writer's input and adds the forced labels. */
-function checkInput<K extends ResourceKind>(
-  kind: K,
-  input: ResourceInput<K>,
-): { labels: Labels; spec: ResourceOf[K]["spec"] } {
-  const rules = KINDS[kind];
-  const name = rules.name(input.name, "metadata.name");
-  // Added before validation, so that they count towards the limit on labels.
-  const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
-  return { labels, spec: rules.spec(input.spec, "spec") };
 }
 
 function written<K extends ResourceKind>(

@@ -9,7 +9,7 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
+import type { Annotations, ResourceKind } from "../../contracts/resource.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 
@@ -26,6 +26,8 @@ export interface ResourceOf {
 export interface ResourceInput<K extends ResourceKind> {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** Added to the stored ones. */
+  readonly annotations?: Annotations;
   readonly spec: ResourceOf[K]["spec"];
 }
 
@@ -33,6 +35,9 @@ export interface ResourceInput<K extends ResourceKind> {
 export type SpecMembers<K extends ResourceKind> = {
   readonly [M in keyof ResourceOf[K]["spec"]]?: ResourceOf[K]["spec"][M] | undefined;
 };
+
+/** Called for each malformed document that a list skips. */
+export type OnMalformed = (kind: ResourceKind, name: string, problem: string) => void;
 
 /** The outcome of a compare-and-set write. */
 export type StoreWrite<K extends ResourceKind> =
@@ -64,10 +69,14 @@ export interface ChangesSpan {
   readonly since: string | null;
   /** A `resourceVersion` of any kind that the caller has seen. The answer is at least this recent. */
   readonly notOlderThan: string;
+  /** What the caller has from that watch. A store that keeps no history reports the differences from it. */
+  readonly cachedVersions?: () => Iterable<readonly [name: string, resourceVersion: string | undefined]>;
 }
 
 /** Resources by kind and name. */
 export interface ResourceStore {
+  /** Set if the store is a Kubernetes namespace. */
+  readonly namespace?: string | undefined;
   /** All resources of a kind, in order of name; a document that cannot be read is left out and reported by the store. */
   list<K extends ResourceKind>(kind: K): Promise<ResourceOf[K][]>;
   /**
@@ -114,4 +123,6 @@ export interface ResourceStore {
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
   /** Existing resources, `current`, then changes, until the signal aborts. */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>>;
+  /** Releases the store's own connections, if it has any. */
+  close?(): void;
 }

@@ -11,7 +11,7 @@ import { type Decoded, decodeError, integer, object, oneOf, parseJson } from "..
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, labels, resourceName, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { annotations, API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type { ResourceOf } from "./port.ts";
 
@@ -29,8 +29,8 @@ const documentHead = object({
     creationTimestamp: instant,
   }),
 });
-/** The stored metadata. */
-export type DocumentMetadata = Decoded<typeof documentHead>["metadata"];
+/** The stored metadata, with the annotations as they came. */
+export type DocumentMetadata = Decoded<typeof documentHead>["metadata"] & { readonly annotations?: object };
 
 /** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
 export interface DocumentParts<K extends ResourceKind> {
@@ -88,15 +88,20 @@ export function encodeDocument<K extends ResourceKind>(parts: DocumentParts<K>):
 }
 
 /** Builds a resource. @throws {FleetError} `E_DECODE` if spec, status or labels break the kind's rules */
-export function resourceOfParts<K extends ResourceKind>(parts: DocumentParts<K>, revision: number): ResourceOf[K] {
+export function resourceOfParts<K extends ResourceKind>(
+  parts: DocumentParts<K>,
+  revision: number | string,
+): ResourceOf[K] {
   const rules = KINDS[parts.kind];
   const { name, uid, generation, creationTimestamp } = parts.metadata;
+  const known = annotations(parts.metadata.annotations ?? {}, "metadata.annotations");
   const resource = {
     apiVersion: API_VERSION,
     kind: parts.kind,
     metadata: {
       name,
       labels: labels(parts.metadata.labels, "metadata.labels"),
+      ...(Object.keys(known).length === 0 ? {} : { annotations: known }),
       uid,
       resourceVersion: String(revision),
       generation,

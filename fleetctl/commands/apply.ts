@@ -84,6 +84,7 @@ type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] }
 
 /** @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks} */
 export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
+  requireNamespace(request.inputs, context.fleet.store.namespace);
   if (request.dryRun) await printPreview(request, context);
   else {
     await checkVersions(request, context);
@@ -91,6 +92,14 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
     await applyAll(request, context);
   }
   return EXIT.ok;
+}
+
+/** Another namespace is another fleet. */
+function requireNamespace(inputs: readonly ManifestInput[], namespace: string | undefined): void {
+  const stray = namespace && inputs.find((input) => (input.namespace ?? namespace) !== namespace);
+  if (!stray) return;
+  const problem = `metadata.namespace is ${stray.namespace}, but fleetctl uses ${namespace}; pass --namespace`;
+  throw new FleetError(`Cannot apply ${qualifiedName(stray.kind, stray.name)}: ${problem}`, { code: "E_MANIFEST" });
 }
 
 async function printPreview({ inputs, output }: ApplyRequest, context: CommandContext): Promise<void> {

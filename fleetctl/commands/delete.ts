@@ -78,7 +78,7 @@ async function exists(store: ResourceStore, kind: ResourceKind, name: string): P
 }
 
 /** Returns whether the resource existed. */
-async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
+export async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
   // Unconditional, so that a status write by the operator cannot make it fail.
   const remove = () => store.delete(kind, name);
   for (let attempt = 0;; attempt++) {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { DEPLOYMENT_TARGET_STATES, deploymentTargetState } from "../../fleet/deployments/deployment_counts.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
 import { deploymentPhaseCell, deploymentStatusColumns } from "../../fleet/kinds/fleet_deployment.ts";
@@ -35,7 +36,7 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
   const { name, phase, selector } = options;
   const deployment = await fleet.store.get("FleetDeployment", name);
   if (deployment === null) return await notFound("FleetDeployment", name, context);
-  const { generation, uid } = deployment.metadata;
+  const { generation, uid } = resourceIdentity(deployment.metadata);
   const { devices, found, problem } = await withProgress(terminal, "reading devices", async () => ({
     devices: byName(await fleet.store.list("Device")),
     ...await fleet.deployments({ deploymentId: uid }),

@@ -11,11 +11,12 @@ import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/lim
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { recordingStore } from "../../fleet/history/release_changes.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { OnMalformed } from "../../fleet/stores/port.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { printable } from "../../lib/printable.ts";
-import { type OnMalformed, openBus } from "../connection/open_fleet.ts";
+import { openBus } from "../connection/open_fleet.ts";
 import {
   type ConnectionFlags,
   type ConnectionSettings,
@@ -25,6 +26,8 @@ import {
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 
+const UNUSED_STORE = "warning: the operator uses Kubernetes and ignores this store; pass --kubeconfig or --namespace";
+
 /** Everything outside the process that `fleetctl` touches. */
 export interface FleetctlWorld {
   readonly terminal: Terminal;
@@ -33,7 +36,7 @@ export interface FleetctlWorld {
   /** Expands a folder to its manifests. Without it, every name is a file. */
   listInputs?(name: string): Promise<readonly string[]>;
   /** Reads a file, or standard input for `-`. */
-  readInput(file: string): Promise<Uint8Array>;
+  readInput(file: string, maxBytes?: number): Promise<Uint8Array>;
   resolveConnection(flags: ConnectionFlags): Promise<ConnectionSettings>;
   openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess>;
   readonly environment: Environment;
@@ -118,6 +121,7 @@ export class CommandRunner {
     const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
     try {
       if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
+      if (fleet.isStoreUnused) await note(terminal, UNUSED_STORE);
       const warn = (name: string, problem: string) =>
         note(terminal, `warning: the history of release/${name} will not name you as the author: ${problem}`);
       const store = recordingStore(fleet, this.#author(settings), warn);

@@ -17,10 +17,9 @@ import {
   NATS_REQUEST_TIMEOUT_MS,
   STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import { openStore } from "../../fleet/stores/open_store.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { isOnKubernetes, openStore } from "../../fleet/stores/open_store.ts";
+import type { OnMalformed, ResourceStore } from "../../fleet/stores/port.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -37,9 +36,6 @@ import {
   readTaskHistory,
 } from "./read_buckets.ts";
 import type { ConnectionSettings } from "./settings.ts";
-
-/** Called for each stored resource that cannot be decoded. */
-export type OnMalformed = (kind: ResourceKind, name: string, problem: string) => void;
 
 /** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH` */
 export function openBus(settings: ConnectionSettings): Promise<NatsBus> {
@@ -61,11 +57,34 @@ export async function openFleet(settings: ConnectionSettings, onMalformed: OnMal
     // A task's deadline counts from its creation time, which must not depend on this machine's clock.
     const skewMs = await bus.clockSkewMs() ?? 0;
     const nowMs = () => Date.now() - skewMs;
-    return busFleet(bus, await openStore({ bus, onMalformed, nowMs }), nowMs, new NatsBucketSpace(bus.core));
+    const { cluster, timeoutMs } = settings;
+    const contact = new ClusterContact();
+    const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
+    const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
+    const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core));
+    if (cluster !== undefined) return { ...fleet, onConnection: contact.listen };
+    return { ...fleet, isStoreUnused: await isOnKubernetes(bus) };
   } catch (error) {
     await bus.close();
     throw error;
   }
+}
+
+/** Tells listeners when a watch loses the API server, and when it is back. */
+class ClusterContact {
+  readonly #listeners = new Set<(connected: boolean) => void>();
+  #isConnected = true;
+
+  readonly listen = (listener: (connected: boolean) => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  readonly report = (_kind: string, error?: Error) => {
+    if (this.#isConnected === (error === undefined)) return;
+    this.#isConnected = !this.#isConnected;
+    for (const listener of this.#listeners) listener(this.#isConnected);
+  };
 }
 
 export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => number, space?: BucketSpace): FleetAccess {
@@ -102,7 +121,10 @@ export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => numb
       bus.onStatus(({ kind }) => {
         if (kind === "connected" || kind === "disconnected") listener(kind === "connected");
       }),
-    close: () => bus.close(),
+    close() {
+      store.close?.();
+      return bus.close();
+    },
   };
 }
 

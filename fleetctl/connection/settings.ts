@@ -1,5 +1,5 @@
 /**
- * Resolves the NATS servers and login. Options override environment variables, which override the configuration file.
+ * Resolves the NATS servers and login, and the cluster. Options override environment variables, which override the configuration file.
  * An empty variable counts as unset.
  *
  * @module
@@ -15,6 +15,7 @@ import {
   PATH_MAX_CHARS,
   SHORT_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
+import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fleet/stores/kubernetes/kubeconfig.ts";
 import type { BusAuth } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
 
@@ -29,6 +30,9 @@ export const connectionConfig = object({
   tokenFile: optional(path),
   credentialsFile: optional(path),
   caFile: optional(path),
+  kubeconfig: optional(path),
+  context: optional(text({ what: "a context", maxChars: SHORT_TEXT_MAX_CHARS })),
+  namespace: optional(text({ what: "a namespace", maxChars: SHORT_TEXT_MAX_CHARS })),
 });
 
 export type ConnectionConfig = Decoded<typeof connectionConfig>;
@@ -46,6 +50,8 @@ export interface ConnectionSettings {
   readonly auth: BusAuth;
   readonly caFile?: string;
   readonly timeoutMs: number;
+  /** Set if the resources are in Kubernetes. */
+  readonly cluster?: ClusterAccess;
 }
 
 export type Environment = (name: string) => string | undefined;
@@ -62,7 +68,8 @@ const LOGIN_NAMES = {
 /** @throws {FleetError} `E_CONFIG` for an invalid configuration file, `E_USAGE` for anything else */
 export async function resolveConnection(flags: ConnectionFlags, environment: Environment): Promise<ConnectionSettings> {
   const file = configFileOf(flags, environment);
-  const settings = connectionSettings(flags, environment, file === undefined ? null : await loadConfig(file));
+  const config = file === undefined ? null : await loadConfig(file);
+  const settings = connectionSettings(flags, environment, config);
   // Checked now, because a missing file would later look like a refused login.
   for (const path of [secretFileOf(settings.auth), settings.caFile].filter((path) => path !== undefined)) {
     try {
@@ -71,7 +78,16 @@ export async function resolveConnection(flags: ConnectionFlags, environment: Env
       throw new FleetError(`Cannot read ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
     }
   }
-  return settings;
+  return { ...settings, ...defined({ cluster: await clusterOf(flags, environment, config) }) };
+}
+
+/** `KUBECONFIG` alone selects no cluster: it is set on many machines whose fleet uses the embedded store. */
+async function clusterOf(flags: ConnectionFlags, environment: Environment, config: ConnectionConfig | null) {
+  const [file, context, namespace] = (["kubeconfig", "context", "namespace"] as const).map((name) =>
+    flags[name] ?? (environment(`FLEETCTL_${name.toUpperCase()}`) || config?.[name])
+  );
+  if ((file ?? context ?? namespace) === undefined) return undefined;
+  return await readKubeconfig(file ? [file] : await defaultKubeconfigs(environment), { context, namespace });
 }
 
 export function configFileOf(flags: ConnectionFlags, environment: Environment): string | undefined {
@@ -81,7 +97,7 @@ export function configFileOf(flags: ConnectionFlags, environment: Environment): 
 /** Paths are relative to the file, so that it means the same in any working directory. */
 async function loadConfig(file: string): Promise<ConnectionConfig> {
   const config = { ...await readConfig(file, connectionConfig) };
-  for (const field of [...SECRET_FIELDS, "caFile"] as const) {
+  for (const field of [...SECRET_FIELDS, "caFile", "kubeconfig"] as const) {
     if (config[field] !== undefined) config[field] = resolve(dirname(file), config[field]);
   }
   return config;

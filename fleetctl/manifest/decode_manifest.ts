@@ -6,13 +6,19 @@
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { type Decoder, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { knownProblems, unknownMembers } from "../../contracts/decode_problems.ts";
-import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { instant, labels, uuid } from "../../contracts/formats.ts";
+import { labels, shortText, uuid } from "../../contracts/formats.ts";
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/limits.ts";
-import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import {
+  type Annotations,
+  annotations,
+  API_VERSION,
+  RESOURCE_KINDS,
+  type ResourceKind,
+} from "../../contracts/resource.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { namespaceName } from "../../fleet/stores/kubernetes/kubeconfig.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
 import { nearestName } from "./nearest_name.ts";
 
@@ -23,6 +29,9 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly spec: Spec;
   /** If absent, the stored labels are kept. */
   readonly labels?: Labels;
+  readonly annotations?: Annotations;
+  /** Must match on Kubernetes. The embedded store ignores it. */
+  readonly namespace?: string;
   /** An exported document applies only to the resource that it came from. */
   readonly uid?: string;
   /** An exported document applies only if the spec has not changed since. */
@@ -52,13 +61,16 @@ export type DecodedManifest =
 
 const anything: Decoder<unknown> = (value) => value;
 
-/** Includes the fields that the store sets, so that the output of `get` can be applied. */
+/** Includes the fields that a store sets, so that the output of `fleetctl get` and `kubectl get` can be applied. */
 const metadataDecoder = {
   labels: optional(labels),
   uid: optional(uuid),
   resourceVersion: optional(text({ what: "a resource version", maxChars: RESOURCE_NAME_MAX_CHARS })),
   generation: optional(integer(1)),
-  creationTimestamp: optional(instant),
+  creationTimestamp: optional(shortText),
+  namespace: optional(namespaceName),
+  // Wrapped, so that other tools' annotations are not reported as unknown fields.
+  annotations: optional((value, path) => annotations(value, path)),
 };
 
 function documentDecoder(kind: ResourceKind) {
@@ -80,13 +92,12 @@ export function decodeManifest(value: unknown, base = ""): DecodedManifest {
   const decoder = documentDecoder(kind.value);
   const problems = documentProblems(decoder, value, base);
   if (problems.length > 0) return { ok: false, problems };
-  const { name, labels: given, resourceVersion, uid, generation } = decoder(value, base).metadata;
-  const problem = forcedLabelProblem(kind.value, name, given, base);
+  const { creationTimestamp: _, ...metadata } = decoder(value, base).metadata;
+  const problem = forcedLabelProblem(kind.value, metadata.name, metadata.labels, base);
   if (problem !== undefined) return { ok: false, problems: [problem] };
   const { spec, refused } = decodeSpec(kind.value, (value as { spec: object }).spec, pathBelow(base, "spec"));
   if (refused.length > 0) return { ok: false, problems: refused };
-  const input = defined({ kind: kind.value, name, labels: given, resourceVersion, uid, generation, spec });
-  return { ok: true, input: input as ManifestInput };
+  return { ok: true, input: { kind: kind.value, ...metadata, spec } as ManifestInput };
 }
 
 function decodeSpec<K extends ResourceKind>(kind: K, written: object, path: string) {

@@ -35,18 +35,18 @@ export async function listInputs(name: string): Promise<string[]> {
  *
  * @throws {FleetError} `E_USAGE` if the file is unreadable
  */
-export async function readInput(file: string): Promise<Uint8Array> {
-  if (file === "-") return await readBounded(Deno.stdin);
+export async function readInput(file: string, maxBytes = MANIFEST_MAX_BYTES): Promise<Uint8Array> {
+  if (file === "-") return await readBounded(Deno.stdin, maxBytes);
   try {
     using opened = await Deno.open(file, { read: true });
-    return await readBounded(opened);
+    return await readBounded(opened, maxBytes);
   } catch (error) {
     throw new FleetError(`Cannot read ${file}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
   }
 }
 
-async function readBounded(source: { read(buffer: Uint8Array): Promise<number | null> }): Promise<Uint8Array> {
-  const buffer = new Uint8Array(MANIFEST_MAX_BYTES + 1);
+async function readBounded(source: Pick<Deno.FsFile, "read">, maxBytes: number): Promise<Uint8Array> {
+  const buffer = new Uint8Array(maxBytes + 1);
   let length = 0;
   while (length < buffer.length) {
     const count = await source.read(buffer.subarray(length));

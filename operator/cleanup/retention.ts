@@ -6,6 +6,7 @@
 import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";
 import { DELETION_KEPT_MS, MARKER_MIN_AGE_MS } from "../../contracts/limits.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
+import { LEDGER_PREFIX } from "../../fleet/stores/kubernetes/deletion_ledger.ts";
 import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
 import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
@@ -68,7 +69,8 @@ export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: 
 /** Workloads are removed only for a deletion that was seen, so its marker must outlive them. */
 function neededDeletions(deployments: DeploymentCache): IsNeeded {
   const names = deployments.referencedNames();
-  return (key) => {
+  return (marker) => {
+    const key = marker.startsWith(LEDGER_PREFIX) ? marker.slice(LEDGER_PREFIX.length) : marker;
     if (key.startsWith(keyPrefix("Device"))) return deployments.hasWorkloads(nameOfKey("Device", key));
     return key.startsWith(keyPrefix("FleetDeployment")) && names.has(nameOfKey("FleetDeployment", key));
   };

@@ -7,6 +7,7 @@
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import {
   deploymentStatus,
@@ -123,14 +124,15 @@ export class DeploymentCache implements DeploymentFacts {
   }
 
   putDeployment(resource: FleetDeployment): ResourceChange {
-    const { creationTimestamp, generation, name, uid } = resource.metadata;
+    const { creationTimestamp, name } = resource.metadata;
+    const { generation, uid } = resourceIdentity(resource.metadata);
     const before = this.#byName.get(name);
     const change = resourceChange(before?.resource ?? null, resource);
     if (change === "none") return change;
     this.deletions.delete(name);
     if (before !== undefined && before.uid !== uid) this.#names.delete(before.uid);
     this.#names.set(uid, name);
-    const entry = before?.uid === uid && before.generation === generation ? before : entryOf(resource);
+    const entry = before !== undefined && change === "status" ? before : entryOf(resource);
     const { entryBytes, entryDigest } = entry;
     const { spec } = resource;
     this.#byName.set(name, { uid, name, generation, spec, creationTimestamp, entryBytes, entryDigest, resource });
@@ -226,11 +228,12 @@ function contributionOf({ entries, reports }: DeviceRecord, uid: string): Contri
 }
 
 function entryOf({ metadata, spec }: FleetDeployment): Pick<KnownDeployment, "entryBytes" | "entryDigest"> {
+  const { generation, uid } = resourceIdentity(metadata);
   const document: DesiredDeployment = {
     schema: entrySchemaOf(spec.podmanV0),
-    deploymentId: metadata.uid,
+    deploymentId: uid,
     name: metadata.name,
-    generation: metadata.generation,
+    generation,
     podmanV0: spec.podmanV0,
   };
   const entryBytes = documentBytes(document);

@@ -6,6 +6,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type FleetDeployment,
   type FleetDeploymentSpec,
@@ -88,7 +89,7 @@ export class Deployments {
     if (placing && wasPlaced(resource)) return null;
     const status = nextDeploymentStatus(resource.status, {
       nowMs: this.#context.time.nowMs(),
-      generation,
+      generation: resource.metadata.generation,
       spec: resource.spec,
       counts: this.#cache.counts.countsOf(uid, generation),
       placing,
@@ -121,7 +122,7 @@ export class Deployments {
     this.#deployments.add(name);
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
     for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id);
-    for (const id of this.#cache.holders(name, resource.metadata.uid)) this.enqueueDevice(id);
+    for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id);
     this.#devices.add(PLACED_MARK + name);
   }
 

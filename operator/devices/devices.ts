@@ -49,6 +49,8 @@ export interface DevicesContext extends OperatorContext {
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
+  /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
+  readonly isLost?: (id: string) => boolean;
 }
 
 /** The group source's answer: names, or an error. */
@@ -215,7 +217,12 @@ export class Devices implements DeviceAccess {
   /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */
   async #create({ id, documents }: DeviceRecord): Promise<Device | null> {
     if (documents[BUCKETS.deviceInfo] === null) return null;
-    const { log, store } = this.#context;
+    const { isLost, log, store } = this.#context;
+    if (isLost?.(id)) {
+      // A new resource would have no groups, which would remove the device's containers.
+      log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
+      return null;
+    }
     // No groups: the device is visible, but gets nothing until a person authorizes it.
     const written = await store.create("Device", { name: id, labels: {}, spec: { groups: [] } });
     if (wasObserved(written)) return null;

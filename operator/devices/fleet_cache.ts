@@ -276,7 +276,7 @@ export class FleetCache {
   }
 }
 
-/** Labels count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
+/** Labels and annotations count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
 export function resourceChange(
   before: ResourceOf[ResourceKind] | null,
   after: ResourceOf[ResourceKind],
@@ -284,6 +284,7 @@ export function resourceChange(
   if (before === null || before.metadata.uid !== after.metadata.uid) return "spec";
   if (before.metadata.resourceVersion === after.metadata.resourceVersion) return "none";
   if (before.metadata.generation !== after.metadata.generation) return "spec";
+  if (!sameJson(before.metadata.annotations, after.metadata.annotations)) return "spec";
   return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
 }
 

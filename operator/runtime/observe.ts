@@ -61,6 +61,7 @@ export function observing(
 
 function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
   return {
+    namespace: store.namespace,
     get: store.get.bind(store),
     list: store.list.bind(store),
     changes: store.changes.bind(store),

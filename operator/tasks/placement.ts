@@ -108,7 +108,9 @@ async function selectedDevices(
   if (targetSelector.matchExpressions !== undefined) return selected;
   const since = fleet.watchedVersion;
   const changed = new Map<string, Pick<DeviceRecord, "device" | "deviceProblem">>();
-  await store.changes("Device", { since, notOlderThan: resourceVersion }, (event) => {
+  const cachedVersions = () =>
+    Iterator.from(fleet.deviceIds).map((id) => [id, fleet.device(id)?.device?.metadata.resourceVersion] as const);
+  await store.changes("Device", { since, notOlderThan: resourceVersion, cachedVersions }, (event) => {
     if (event.kind === "put") {
       changed.set(event.resource.metadata.name, { device: event.resource, deviceProblem: null });
     } else changed.set(event.name, { device: null, deviceProblem: event.kind === "malformed" ? event.problem : null });

@@ -25,6 +25,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]]
   ["lib/bus/", ["npm:@nats-io/", "npm:tweetnacl"]],
   ["fleet/schedules/", ["npm:croner"]],
   ["operator/callout/", ["npm:jose"]],
+  ["fleet/stores/kubernetes/", ["npm:yaml"]],
   ["fleetctl/", ["npm:commander", "npm:yaml"]],
   ["fleetctl/nats/", ["npm:@peculiar/x509", "npm:reflect-metadata"]],
 ];

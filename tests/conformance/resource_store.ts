@@ -4,6 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/assert";
+import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/limits.ts";
 import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
@@ -21,11 +22,17 @@ const WORKLOAD = deployment({ name: "web" }).spec;
  *
  * @param adapter Name of the adapter, for the tests' names
  * @param open Makes an empty store
+ * @param register For tests that share a server
  */
-export function testResourceStore(adapter: string, open: () => Promise<StoreWorld>): void {
+export function testResourceStore<C = undefined>(
+  adapter: string,
+  open: (context: C) => Promise<StoreWorld>,
+  register: (name: string, body: (context: C) => Promise<void>) => void = (name, body) =>
+    Deno.test(name, () => body(undefined as C)),
+): void {
   const test: RegisterTest = (name, body) => {
-    Deno.test(`${adapter}: ${name}`, async () => {
-      const world = await open();
+    register(`${adapter}: ${name}`, async (context) => {
+      const world = await open(context);
       try {
         await body(world.store, world);
       } finally {
@@ -120,6 +127,23 @@ function testWrites(test: RegisterTest): void {
     const same = device("d1", ["edge"], { site: "x" });
     const again = made(await store.replace("Device", same, created.metadata.resourceVersion));
     assertEquals(again.metadata.resourceVersion, created.metadata.resourceVersion);
+  });
+
+  test("the identity annotation is stored, and survives writes that omit it", async (store) => {
+    const input = { name: "web", labels: {}, spec: WORKLOAD };
+    const annotated = (generation: number) => ({
+      ...input,
+      annotations: identityAnnotations("web", { uid: crypto.randomUUID(), generation }, 1),
+    });
+    const [first, second] = [annotated(3), annotated(4)];
+    const created = made(await store.create("FleetDeployment", first)).metadata;
+    const labelled = made(
+      await store.replace("FleetDeployment", { ...input, labels: { a: "b" } }, created.resourceVersion),
+    );
+    assertEquals(labelled.metadata.annotations, first.annotations);
+    made(await store.replace("FleetDeployment", { ...second, labels: { a: "b" } }, labelled.metadata.resourceVersion));
+    const { annotations, generation } = (await store.get("FleetDeployment", "web"))?.metadata ?? {};
+    assertEquals([annotations, generation], [second.annotations, 1]);
   });
 
   test("changeSpec() changes what it names, and raises the generation", async (store) => {
@@ -300,7 +324,7 @@ function testReads(test: RegisterTest): void {
 
 function testChanges(test: RegisterTest): void {
   test("changes() reports everything, or of what a watch has not told yet", async (store, world) => {
-    made(await store.create("Device", device("d1")));
+    const d1 = made(await store.create("Device", device("d1")));
     const d2 = made(await store.create("Device", device("d2")));
     const told = made(await store.create("Device", device("d3")));
     const changed = made(await store.replace("Device", device("d2", ["edge"]), d2.metadata.resourceVersion));
@@ -308,7 +332,10 @@ function testChanges(test: RegisterTest): void {
     await world.corrupt?.("Device", "d4");
     const changes = async (since: string | null) => {
       const found = new Map<string, unknown>();
-      await store.changes("Device", { since, notOlderThan: release.metadata.resourceVersion }, (event) => {
+      const cachedVersions = () =>
+        [d1, d2, told].map(({ metadata }) => [metadata.name, metadata.resourceVersion] as const);
+      const span = { since, notOlderThan: release.metadata.resourceVersion, cachedVersions };
+      await store.changes("Device", span, (event) => {
         if (event.kind === "put") found.set(event.resource.metadata.name, event.resource);
         else found.set(event.name, event.kind);
       });

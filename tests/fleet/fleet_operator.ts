@@ -27,6 +27,8 @@ export interface OperatorSetup {
   readonly caFile?: string;
   /** Devices that the buckets are made for. */
   readonly fleetSize: number;
+  /** Selects the Kubernetes store. */
+  readonly kubeconfig?: string | undefined;
   /** Default `1.0.0`. */
   readonly version?: string;
   /** A program that is built already. Default one of today's sources */
@@ -59,8 +61,10 @@ export class FleetOperator implements AsyncDisposable {
     const passwordFile = `${directory}/${name}-password`;
     await Deno.writeTextFile(passwordFile, `${password}\n`, { mode: 0o600 });
     const configFile = `${directory}/${name}.json`;
+    const kubernetes = setup.kubeconfig && { kubeconfig: setup.kubeconfig };
     const config = {
       nats: { servers, user, passwordFile, caFile: setup.caFile },
+      kubernetes,
       fleetSize,
       bounds: setup.bounds ?? FAST_OPERATOR,
     };

@@ -13,6 +13,8 @@ export interface FleetctlSetup {
   readonly user: string;
   readonly password: string;
   readonly caFile?: string;
+  /** Selects the Kubernetes store. */
+  readonly kubeconfig?: string | undefined;
   /** Default `1.0.0`. */
   readonly version?: string;
   /** A program that is built already. Default one of today's sources */
@@ -48,7 +50,13 @@ export class FleetctlProgram {
     await Deno.writeTextFile(`${directory}/fleetctl-password`, `${password}\n`, { mode: 0o600 });
     const configFile = `${directory}/fleetctl.json`;
     // Relative paths in it start where the file stands.
-    const config = { servers, user, passwordFile: "fleetctl-password", caFile: setup.caFile };
+    const config = {
+      servers,
+      user,
+      passwordFile: "fleetctl-password",
+      caFile: setup.caFile,
+      kubeconfig: setup.kubeconfig,
+    };
     await Deno.writeTextFile(configFile, `${JSON.stringify(config, null, 2)}\n`, { mode: 0o640 });
     return new FleetctlProgram(path, configFile);
   }

@@ -24,7 +24,7 @@ export function planApply<K extends ResourceKind>(
   input: ManifestInput & { readonly kind: K },
   stored: ResourceOf[K] | null,
 ): { readonly wanted: ResourceInput<K>; readonly result: ApplyResult } {
-  const { name } = input;
+  const { annotations, name } = input;
   const kind: K = input.kind;
   const { forcedLabels, commandFields, immutable, applyWarnings } = KINDS[kind];
   // A document of a deleted resource creates it again, which is how a backup is restored.
@@ -37,10 +37,16 @@ export function planApply<K extends ResourceKind>(
   if (stored !== null && immutable !== undefined && specChanges.length > 0) {
     throw conflictError("apply", kind, name, immutable);
   }
-  const changes = [...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"), ...specChanges];
+  const annotated = stored?.metadata.annotations ?? {};
+  const changes = [
+    ...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"),
+    ...fieldChanges(annotated, { ...annotated, ...annotations }, "metadata.annotations"),
+    ...specChanges,
+  ];
   const action = stored === null ? "created" : changes.length === 0 ? "unchanged" : "configured";
   const warnings = applyWarnings?.(spec, stored?.spec) ?? [];
-  return { wanted: { name, labels, spec }, result: { kind, name, action, changes, warnings } };
+  const wanted = { name, labels, ...(annotations && { annotations }), spec };
+  return { wanted, result: { kind, name, action, changes, warnings } };
 }
 
 function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }: StoredMetadata): string | undefined {

@@ -15,7 +15,9 @@ export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknow
   try {
     return await write();
   } catch (error) {
-    if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME")) return "unknown";
+    if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME") || isFleetError(error, "E_STORE_UNKNOWN_OUTCOME")) {
+      return "unknown";
+    }
     throw error;
   }
 }

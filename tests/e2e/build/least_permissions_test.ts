@@ -105,15 +105,31 @@ Deno.test("fleet-agent has the least permissions: without any one it is not read
     });
   }));
 
+const PLUGIN_RAN = "the exec plugin false exited";
+
+/** Writes `.kube/config` into a folder. Its exec plugin fails, so no request is ever made. */
+async function writeKubeconfig(home: string): Promise<string> {
+  await Deno.mkdir(`${home}/.kube`);
+  await Deno.writeTextFile(
+    `${home}/.kube/config`,
+    `current-context: a
+contexts: [{name: a, context: {cluster: a, user: a}}]
+clusters: [{name: a, cluster: {server: "https://cluster.invalid"}}]
+users: [{name: a, user: {exec: {apiVersion: client.authentication.k8s.io/v1, command: "false"}}}]`,
+  );
+  return `${home}/.kube/config`;
+}
+
 Deno.test("fleet-operator has the least permissions: without any one it does not read its fleet", async () => {
   await using tls = await startTlsNatsServer({ jetStream: true });
   const path = `${tls.directory}/operator.json`;
-  await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, fleetSize: 10 }));
-  await assertLeast("fleet-operator", async (permissions) => {
+  const kubeconfig = await writeKubeconfig(tls.directory);
+  const logs = async (wanted: string, permissions: readonly string[], kubernetes?: object) => {
+    await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, fleetSize: 10, kubernetes }));
     const { entryPoint } = PROGRAMS["fleet-operator"];
     const child = new Deno.Command(Deno.execPath(), {
       args: ["run", "--quiet", "--no-prompt", ...permissions, `${ROOT}${entryPoint}`, "--config", path],
-      env: { SSL_CERT_FILE: tls.caFile },
+      env: { SSL_CERT_FILE: tls.caFile, KUBERNETES_SERVICE_HOST: "" },
       stdin: "null",
       stdout: "null",
       stderr: "piped",
@@ -121,12 +137,19 @@ Deno.test("fleet-operator has the least permissions: without any one it does not
     let said = "";
     for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) {
       said += text;
-      // Either is the end of what there is to see.
-      if (/caches are synced|cannot connect/.test(said)) child.kill("SIGTERM");
+      // Each is the end of what there is to see.
+      if (/caches are synced|cannot connect|cannot watch/.test(said)) child.kill("SIGTERM");
     }
     await child.status;
-    return said.includes("caches are synced") ? null : said;
-  });
+    return said.includes(wanted) ? null : said;
+  };
+  await assertLeast(
+    "fleet-operator",
+    async (permissions) =>
+      await logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }) ??
+        await logs(PLUGIN_RAN, permissions, { kubeconfig }) ??
+        await logs("caches are synced", permissions),
+  );
 });
 
 Deno.test("fleetctl has the least permissions: without any one it does not get, apply, help or fetch", async () => {
@@ -147,6 +170,7 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
       "device.yaml",
       "apiVersion: fleet.nationtech.io/v1alpha1\nkind: Device\nmetadata: {name: d1}\nspec: {groups: [edge]}\n",
     );
+    await writeKubeconfig(world.directory);
     await assertLeast("fleetctl", async (permissions) => {
       const lines = [["get", "devices"], ["apply", "--dry-run", "-f", file], ["--help"], ["artifact", "inspect", url]];
       lines.push(["nats", "init", "--host", "localhost", "--dir", `${tls.directory}/${crypto.randomUUID()}`]);
@@ -154,6 +178,9 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
         const { code, out, err } = await world.run(args, { permissions, env: proxied });
         if (code !== 0 || out === "") return `${args.join(" ")}: ${code}: ${err}`;
       }
+      const home = { HOME: world.directory, KUBECONFIG: "" };
+      const onCluster = await world.run(["-n", "fleet", "get", "devices"], { permissions, env: home });
+      if (!onCluster.err.includes(PLUGIN_RAN)) return onCluster.err;
       // Connected: what is missing there is the fleet.
       const env = { SSL_CERT_FILE: tls.caFile };
       const { err } = await world.run(["--server", tls.url, "get", "devices"], { permissions, env });

@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { missingApiServer } from "../../kubernetes/api_server.ts";
 import { DemoProcess } from "./demo_process.ts";
 
 const IDS = ["device-1", "device-2", "device-3", "device-4", "device-5"];
@@ -85,10 +86,13 @@ Deno.test("the demo tells its story to a good end, and leaves nothing behind", a
 });
 
 Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, until Ctrl-C", async () => {
-  await using demo = await DemoProcess.start(["--auth", "--keep"]);
+  // A run is too costly to have one more for the other store.
+  const store = missingApiServer() === null ? ["--kubernetes"] : [];
+  await using demo = await DemoProcess.start(["--auth", "--keep", ...store]);
   await using home = await temporaryFolder();
   const [, setUp = ""] = await demo.printed(/In another terminal:\n\n((?: {2}.*\n)+)/);
   await demo.printed(/NATS listens on tls:/);
+  assertEquals(demo.output.includes("kubectl --kubeconfig"), store.length > 0);
   assertTold(demo.output);
   assertMatch(demo.output, /ok +a valid token without the device role: refused/);
   const inOtherTerminal = async (command: string): Promise<string> => {

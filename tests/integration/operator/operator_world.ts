@@ -23,7 +23,7 @@ import { createLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { Operator, type OperatorOptions } from "../../../operator/operator.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import type { ResourceOf } from "../../../fleet/stores/port.ts";
+import type { ResourceOf, ResourceStore } from "../../../fleet/stores/port.ts";
 import { DyingBus } from "../../fakes/dying_bus.ts";
 import { deployment, release } from "../../fakes/operator_samples.ts";
 import { type DeviceScript, ScriptedDevice } from "../../fakes/scripted_device.ts";
@@ -44,7 +44,7 @@ export const TEST_BOUNDS = { heartbeatIntervalMs: 100, staleAfterMs: 1_000, lost
 /** A fleet under test. Its end ends everything that it started. */
 export class OperatorWorld {
   readonly bus: Bus & BusAdmin;
-  readonly store: EmbeddedStore;
+  readonly store: ResourceStore;
   readonly devices = new Map<string, ScriptedDevice>();
   readonly operators: Operator[] = [];
   /** What the operators logged. */
@@ -53,17 +53,17 @@ export class OperatorWorld {
   readonly #ending = new AbortController();
   readonly #running: Promise<void>[] = [];
 
-  private constructor(broker: BrokerAccess, bus: Bus & BusAdmin, store: EmbeddedStore) {
+  private constructor(broker: BrokerAccess, bus: Bus & BusAdmin, store: ResourceStore) {
     this.#broker = broker;
     this.bus = bus;
     this.store = store;
   }
 
-  /** A broker with its buckets. */
-  static async open(broker: BrokerAccess): Promise<OperatorWorld> {
+  /** A broker with its buckets. The default store is the embedded one. */
+  static async open(broker: BrokerAccess, store?: ResourceStore): Promise<OperatorWorld> {
     const bus = await broker.connect();
     await bus.ensureBuckets(BUCKET_SPECS, 1_000, broker.replicas ?? 1);
-    return new OperatorWorld(broker, bus, new EmbeddedStore(await bus.bucket(BUCKETS.resources)));
+    return new OperatorWorld(broker, bus, store ?? new EmbeddedStore(await bus.bucket(BUCKETS.resources)));
   }
 
   /** A connection of its own; whoever asks for it closes it. */

@@ -1,0 +1,27 @@
+/**
+ * The UID and generation by which a resource is known outside its store. Every store assigns its own, so a moved resource
+ * carries the old ones in an annotation. Otherwise devices would replace a deployment's containers, and a release
+ * would start its rollout over.
+ *
+ * @module
+ */
+import { IDENTITY_ANNOTATION, type StoredMetadata } from "./resource.ts";
+
+export interface ResourceIdentity {
+  readonly uid: string;
+  readonly generation: number;
+}
+
+/** The annotation counts only under the name that it holds, so a renamed copy of a manifest is a new resource. */
+export function resourceIdentity(
+  { annotations, generation, name, uid }: Pick<StoredMetadata, "annotations" | "generation" | "name" | "uid">,
+): ResourceIdentity {
+  const [owner, id = uid, offset] = annotations?.[IDENTITY_ANNOTATION]?.split("/") ?? [];
+  if (owner !== name) return { uid, generation };
+  return { uid: id, generation: Math.max(1, generation + Number(offset)) };
+}
+
+/** The annotations that give this identity to a resource whose `metadata.generation` is `storedGeneration`. */
+export function identityAnnotations(name: string, { generation, uid }: ResourceIdentity, storedGeneration: number) {
+  return { [IDENTITY_ANNOTATION]: `${name}/${uid}/${generation - storedGeneration}` };
+}

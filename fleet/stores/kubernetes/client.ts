@@ -1,0 +1,232 @@
+/**
+ * Requests, paged lists and watch streams of the Kubernetes API. Knows nothing of the fleet's kinds.
+ *
+ * @module
+ */
+import { errorText, FleetError, isFleetError } from "../../../contracts/errors.ts";
+import { bounded } from "../../../contracts/formats.ts";
+import {
+  KUBE_PAGE_ITEMS,
+  KUBE_REQUEST_TIMEOUT_MS,
+  KUBE_RETRY_MAX_MS,
+  KUBE_RETRY_MIN_MS,
+  KUBE_WATCH_MIN_S,
+  KUBE_WATCH_STALL_MS,
+} from "../../../contracts/limits.ts";
+import { onAbort } from "../../../lib/async.ts";
+import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
+import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";
+import type { ClusterAccess } from "./kubeconfig.ts";
+import { Login } from "./login.ts";
+
+/** The API server guarantees this much. Labels, annotations, spec and status are anybody's, and must be decoded. */
+export interface KubeObject {
+  readonly metadata: {
+    readonly name: string;
+    readonly uid: string;
+    readonly resourceVersion: string;
+    readonly generation: number;
+    readonly creationTimestamp: string;
+    readonly deletionTimestamp?: string;
+    readonly labels?: Readonly<Record<string, string>>;
+    readonly annotations?: Readonly<Record<string, string>>;
+  };
+  readonly spec?: object;
+  readonly status?: object;
+}
+
+export interface KubePage {
+  readonly metadata: { readonly resourceVersion: string; readonly continue?: string };
+  readonly items: readonly KubeObject[];
+}
+
+/** A bookmark's object has only a `resourceVersion`. */
+export interface KubeEvent {
+  readonly type: "ADDED" | "MODIFIED" | "DELETED" | "BOOKMARK";
+  readonly object: KubeObject;
+}
+
+/** The body of an error. */
+interface KubeStatus {
+  readonly code: number;
+  readonly message?: string;
+  readonly details?: { readonly group?: string; readonly name?: string };
+}
+
+export interface ClientOptions {
+  readonly requestTimeoutMs?: number;
+  readonly watchStallMs?: number;
+  readonly retryMaxMs?: number;
+  readonly clock?: Clock;
+}
+
+interface Request {
+  /** Completes "Cannot …". */
+  readonly what: string;
+  readonly method?: "POST" | "PUT" | "DELETE";
+  readonly path: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly body?: object;
+  readonly metadataOnly?: boolean;
+  readonly signal?: AbortSignal | undefined;
+}
+
+const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+
+/** Every failure is a {@link FleetError} with a code `E_STORE_*`; see {@link statusError}. */
+export class KubeClient {
+  readonly namespace: string;
+  readonly clock: Clock;
+  readonly retry: { readonly minMs: number; readonly maxMs: number };
+  readonly #server: string;
+  readonly #timeoutMs: number;
+  readonly #stallMs: number;
+  readonly #closing = new AbortController();
+  readonly #login: Login;
+
+  constructor(access: ClusterAccess, options: ClientOptions = {}) {
+    this.namespace = access.namespace;
+    this.clock = options.clock ?? systemClock;
+    this.retry = { minMs: KUBE_RETRY_MIN_MS, maxMs: options.retryMaxMs ?? KUBE_RETRY_MAX_MS };
+    this.#server = access.server;
+    this.#timeoutMs = options.requestTimeoutMs ?? KUBE_REQUEST_TIMEOUT_MS;
+    this.#stallMs = options.watchStallMs ?? KUBE_WATCH_STALL_MS;
+    this.#login = new Login(access, this.clock, this.#closing.signal);
+  }
+
+  async request<T = KubeObject>(request: Request): Promise<T> {
+    // Outside the request's deadline, because an exec plugin may wait for a person.
+    await this.#login.session();
+    return await this.#within(this.#timeoutMs, request, async (signal) => (await this.#send(request, signal)).json());
+  }
+
+  /** A consistent, current list. It names no version: with `resourceVersion=0` the server would ignore the limit. */
+  async *pages(what: string, path: string, signal?: AbortSignal): AsyncGenerator<KubePage> {
+    let next = "";
+    do {
+      const query = { limit: String(KUBE_PAGE_ITEMS), continue: next };
+      const page = await this.request<KubePage>({ what, path, query, signal });
+      yield page;
+      next = page.metadata.continue ?? "";
+    } while (next !== "");
+  }
+
+  /**
+   * The changes after a version, until the signal aborts. It resumes only a watch that the server ended on time. After
+   * any failure the caller must list again: etcd may have been restored, and a watch from a version that the server has
+   * not reached gets no error, only silence.
+   */
+  async *watch(what: string, path: string, resourceVersion: string, signal: AbortSignal): AsyncGenerator<KubeEvent> {
+    while (true) {
+      const startMs = this.clock.monotonicMs();
+      const timeoutSeconds = String(Math.round(KUBE_WATCH_MIN_S * (1 + Math.random())));
+      const query = { watch: "true", allowWatchBookmarks: "true", resourceVersion, timeoutSeconds };
+      for await (const event of this.#events({ what, path, query, signal })) {
+        if (event.type === "ERROR") throw statusError({ what, path }, event.object);
+        yield event;
+        resourceVersion = event.object.metadata.resourceVersion;
+      }
+      if (this.clock.monotonicMs() - startMs < Number(timeoutSeconds) * 1_000 - KUBE_RETRY_MAX_MS) {
+        throw transientError("E_STORE_UNREACHABLE", `Cannot ${what}: the server ended the watch early`);
+      }
+    }
+  }
+
+  close(): void {
+    this.#closing.abort();
+  }
+
+  async *#events(request: Request): AsyncGenerator<KubeEvent | { type: "ERROR"; object: KubeStatus }> {
+    const streaming = new AbortController();
+    using _ = onAbort(request.signal, () => streaming.abort());
+    try {
+      const { body } = await this.#within(this.#timeoutMs, request, () => this.#send(request, streaming.signal));
+      const reader = body?.getReader();
+      const decoder = new TextDecoder();
+      let rest = "";
+      const read = async () => {
+        const bytes = (await reader?.read())?.value;
+        if (bytes === undefined) return null;
+        const lines = decoder.decode(bytes, { stream: true }).split("\n");
+        lines[0] = rest + lines[0];
+        rest = lines.pop() ?? "";
+        return lines.map((line) => JSON.parse(line));
+      };
+      for (let events; (events = await this.#within(this.#stallMs, request, read)) !== null;) yield* events;
+    } finally {
+      streaming.abort();
+    }
+  }
+
+  /** Retries what the server has certainly not done: a request with an expired login, or one it was too busy for. */
+  async #send(request: Request, signal: AbortSignal): Promise<Response> {
+    const { body, metadataOnly, method = "GET", path, query } = request;
+    const endMs = this.clock.monotonicMs() + this.#timeoutMs;
+    const accept = metadataOnly ? METADATA_ONLY : "application/json";
+    let hasRenewed = false;
+    for (let failures = 0;; failures++) {
+      const session = await this.#login.session();
+      const response = await fetch(`${this.#server}${path}?${new URLSearchParams(query)}`, {
+        client: session.client,
+        method,
+        headers: { ...session.headers, accept, "content-type": "application/json", "user-agent": "harmony-fleet" },
+        body: body === undefined ? null : JSON.stringify(body),
+        redirect: "manual",
+        signal,
+      });
+      if (response.ok) return response;
+      const code = response.status;
+      const status: KubeStatus = { ...await response.json().catch(() => null), code };
+      if (code === 401 && !hasRenewed) {
+        hasRenewed = true;
+        this.#login.expire(session);
+        continue;
+      }
+      const askedMs = retryAfterMs(response.headers);
+      const isBusy = code === 429 || (code === 503 && askedMs !== undefined);
+      const pauseMs = isBusy ? busyPauseMs(askedMs, endMs - this.clock.monotonicMs(), failures, this.retry) : undefined;
+      if (pauseMs === undefined) throw statusError(request, status);
+      await this.clock.sleep(pauseMs, signal);
+    }
+  }
+
+  async #within<T>(timeoutMs: number, request: Request, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const { signal = this.#closing.signal, what } = request;
+    try {
+      return await withDeadline(timeoutMs, what, work, { clock: this.clock, signal });
+    } catch (error) {
+      const isLate = isFleetError(error, "E_DEADLINE");
+      if (!isLate && error instanceof FleetError) throw error;
+      const problem = isLate
+        ? `no answer within ${timeoutMs} ms`
+        : errorText(error).replace(/^.*client error \(\w+\): /, "");
+      throw transientError(outageCode(request), `Cannot ${what} at ${this.#server}: ${problem}`);
+    }
+  }
+}
+
+export function transientError(code: string, message: string): FleetError {
+  return new FleetError(bounded(message), { code, retry: "transient", failureClass: "environment" });
+}
+
+function outageCode({ method }: Request): string {
+  return method === undefined ? "E_STORE_UNREACHABLE" : "E_STORE_UNKNOWN_OUTCOME";
+}
+
+function statusError(request: Request, { code, details, message = `HTTP status ${code}` }: KubeStatus): FleetError {
+  const text = `Cannot ${request.what}: ${message}`;
+  if (code === 401 || code === 403) return transientError("E_STORE_AUTH", text);
+  if (code === 404) {
+    // A missing CRD must never look like a missing resource.
+    if (!details?.name) {
+      return transientError("E_STORE_NOT_INSTALLED", `Cannot ${request.what}: its CRD is not installed`);
+    }
+    // Namespaces belong to no API group.
+    return transientError(details.group ? "E_STORE_NOT_FOUND" : "E_STORE_NOT_INSTALLED", text);
+  }
+  if (code === 409) return transientError("E_STORE_CONFLICT", text);
+  if (code === 410) return transientError("E_STORE_EXPIRED", text);
+  if (code === 429) return transientError("E_STORE_UNREACHABLE", text);
+  if (code >= 500) return transientError(outageCode(request), text);
+  return new FleetError(bounded(text), { code: "E_STORE_REFUSED", failureClass: "policy" });
+}

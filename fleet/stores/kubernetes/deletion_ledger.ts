@@ -1,0 +1,175 @@
+/**
+ * Tells a deletion from a loss. Kubernetes keeps no delete markers, so the operator records in NATS which resources it has
+ * seen. One that is absent from a complete list was deleted, provided that its namespace, its CRD and etcd's history
+ * are still the same. The record then becomes a NATS delete marker, like those of the embedded store.
+ * See docs/decisions/0028-kubernetes-store.md.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/errors.ts";
+import { KUBE_RESTORE_JUMP_REVISIONS } from "../../../contracts/limits.ts";
+import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { BusEntry, KvBucket } from "../../../lib/bus/port.ts";
+import { keyPrefix } from "../resource_document.ts";
+import { type KubeClient, type KubeObject, type KubePage, transientError } from "./client.ts";
+import { collectionPath, definitionPath, pluralOf } from "./objects.ts";
+
+/** Precedes a resource's embedded key, in the same bucket. */
+export const LEDGER_PREFIX = "kubernetes.";
+
+/** The kinds whose deletion changes what devices run. For the others, absence is enough. */
+export const LEDGER_KINDS: readonly ResourceKind[] = ["Device", "AgentRelease", "FleetDeployment"];
+
+/** The key of the latest {@link Sighting} of a kind's collection. */
+export function positionKey(kind: ResourceKind): string {
+  return LEDGER_PREFIX + kind.toLowerCase();
+}
+
+/** Something existed at a version. A collection's `uid` joins those of its namespace and its CRD. */
+export interface Sighting {
+  readonly uid: string;
+  readonly version: number;
+}
+
+/** Replaces the sighting of a lost resource, so that no later list can turn the loss into a deletion. */
+const LOST: Sighting = { uid: "lost", version: 0 };
+
+/** Whether a collection has kept its history. Restoring etcd sets its revision back, or far ahead if it is bumped. */
+export function isContinuous(before: Sighting | undefined, now: Sighting): boolean {
+  if (before?.uid !== now.uid) return false;
+  return now.version >= before.version && now.version - before.version < KUBE_RESTORE_JUMP_REVISIONS;
+}
+
+export interface LedgerOptions {
+  readonly bucket: KvBucket;
+  /** Reaches the same verdicts, but stores none. */
+  readonly readOnly: boolean;
+}
+
+/** Serves one list of one kind, and the watch that follows it. */
+export class DeletionLedger {
+  readonly #client: KubeClient;
+  readonly #kind: ResourceKind;
+  readonly #signal: AbortSignal;
+  readonly #bucket: KvBucket;
+  readonly #writer: KvBucket | undefined;
+  readonly #prefix: string;
+  /** Records that the list has not mentioned so far. Null is a delete marker. */
+  readonly #unlisted = new Map<string, Sighting & { readonly revision: number } | null>();
+  #position: Sighting | undefined;
+  #collectionUid = "";
+
+  constructor(client: KubeClient, kind: ResourceKind, { bucket, readOnly }: LedgerOptions, signal: AbortSignal) {
+    this.#client = client;
+    this.#kind = kind;
+    this.#signal = signal;
+    this.#bucket = bucket;
+    this.#writer = readOnly ? undefined : bucket;
+    this.#prefix = LEDGER_PREFIX + keyPrefix(kind);
+  }
+
+  /** Must precede the list, or what another operator has just recorded would seem to be absent. */
+  async load(): Promise<void> {
+    this.#collectionUid = await this.#readCollectionUid();
+    const position = await this.#bucket.get(positionKey(this.#kind));
+    if (position !== null) this.#position = decode(position);
+    // Reading from revision 1 includes the markers, but fails on a bucket that has never been written to.
+    await this.#bucket.snapshot(`${this.#prefix}>`, (entry) => {
+      const record = entry.deleted ? null : { ...decode(entry), revision: entry.revision };
+      this.#unlisted.set(entry.key.slice(this.#prefix.length), record);
+    }, position === null ? undefined : 1);
+  }
+
+  /** Must precede any use of the object, so that nothing runs on a device without a record. */
+  async recordPresent({ metadata: { name, resourceVersion, uid } }: KubeObject): Promise<void> {
+    const known = this.#unlisted.get(name);
+    this.#unlisted.delete(name);
+    const version = Number(resourceVersion);
+    if (known?.uid === uid && known.version <= version) return;
+    await this.#writer?.put(this.#prefix + name, encode({ uid, version }));
+  }
+
+  /** Ends the list. @returns the names that were deleted, now or earlier */
+  async judgeAbsent(listVersion: string): Promise<string[]> {
+    await this.#requireSameCollection();
+    const now = { uid: this.#collectionUid, version: Number(listVersion) };
+    const isTrusted = isContinuous(this.#position, now);
+    const deleted: string[] = [];
+    for (const [name, seen] of this.#unlisted) {
+      if (seen === null) deleted.push(name);
+      else if (seen.uid !== LOST.uid) {
+        const key = this.#prefix + name;
+        if (isTrusted && seen.version <= now.version && await this.#mayHaveExisted(name, seen)) {
+          const result = await this.#writer?.delete(key, seen.revision);
+          // If another operator was first, its verdict stands.
+          if (result?.ok !== false || await this.#bucket.get(key) === null) deleted.push(name);
+        } else await this.#writer?.update(key, encode(LOST), seen.revision);
+      }
+    }
+    this.#unlisted.clear();
+    await this.recordPosition(listVersion);
+    return deleted;
+  }
+
+  /** @throws if the CRD or the namespace is being deleted, for which a watch reports each resource as deleted */
+  async recordDeleted(name: string): Promise<void> {
+    await this.#requireSameCollection();
+    await this.#writer?.delete(this.#prefix + name);
+  }
+
+  async recordPosition(version: string): Promise<void> {
+    await this.#writer?.put(positionKey(this.#kind), encode({ uid: this.#collectionUid, version: Number(version) }));
+  }
+
+  /** Detects a restored etcd that has caught up with the old revision, until it compacts that revision. */
+  async #mayHaveExisted(name: string, { uid, version }: Sighting): Promise<boolean> {
+    try {
+      const { items } = await this.#client.request<KubePage>({
+        what: `look up the history of ${name}`,
+        path: collectionPath(this.#client.namespace, this.#kind),
+        query: { fieldSelector: `metadata.name=${name}`, resourceVersion: `${version}`, resourceVersionMatch: "Exact" },
+        signal: this.#signal,
+      });
+      return items[0]?.metadata.uid === uid;
+    } catch (error) {
+      if (isFleetError(error, "E_STORE_EXPIRED")) return true;
+      throw error;
+    }
+  }
+
+  async #requireSameCollection(): Promise<void> {
+    if (await this.#readCollectionUid() === this.#collectionUid) return;
+    throw transientError(
+      "E_STORE_EXPIRED",
+      `Cannot watch ${pluralOf(this.#kind)}: their CRD or namespace was replaced`,
+    );
+  }
+
+  async #readCollectionUid(): Promise<string> {
+    const what = `watch ${pluralOf(this.#kind)}`;
+    const paths = { namespace: `/api/v1/namespaces/${this.#client.namespace}`, CRD: definitionPath(this.#kind) };
+    const uids = Object.entries(paths).map(async ([owner, path]) => {
+      const { metadata } = await this.#client.request({ what, path, metadataOnly: true, signal: this.#signal });
+      if (metadata.deletionTimestamp === undefined) return metadata.uid;
+      throw transientError("E_STORE_NOT_INSTALLED", `Cannot ${what}: their ${owner} is being deleted`);
+    });
+    return (await Promise.all(uids)).join("/");
+  }
+}
+
+const ENCODER = new TextEncoder();
+const DECODER = new TextDecoder();
+
+function encode(sighting: Sighting): Uint8Array {
+  return ENCODER.encode(JSON.stringify(sighting));
+}
+
+/** An unreadable record proves nothing. */
+function decode({ value }: BusEntry): Sighting {
+  try {
+    const { uid, version } = JSON.parse(DECODER.decode(value));
+    return typeof uid === "string" && Number.isSafeInteger(version) ? { uid, version } : LOST;
+  } catch {
+    return LOST;
+  }
+}

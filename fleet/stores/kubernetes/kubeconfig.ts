@@ -1,0 +1,213 @@
+/**
+ * Finds the cluster, the namespace and the login: in kubeconfig files, or in a pod's service account.
+ *
+ * @module
+ */
+import { dirname, join, resolve } from "node:path";
+import { parseDocument } from "yaml";
+import {
+  type Decoded,
+  decodeError,
+  type Decoder,
+  list,
+  object,
+  oneOf,
+  optional,
+  text,
+} from "../../../contracts/codec.ts";
+import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { KUBECONFIG_ITEMS_MAX, KUBECONFIG_MAX_BYTES } from "../../../contracts/limits.ts";
+import { readGuardedFile } from "../../../lib/config/read_config.ts";
+import { writtenText } from "../../../lib/config/written_text.ts";
+import type { Environment } from "../../../lib/http/proxy.ts";
+
+/** Where Kubernetes mounts a pod's token. */
+export const SERVICE_ACCOUNT_DIRECTORY = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+export const namespaceName = text({
+  what: "a namespace (lower-case letters, digits and inner -)",
+  maxChars: 63,
+  pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/,
+});
+
+/** Text from the kubeconfig itself, or from a file that may be replaced while the program runs. */
+export type Material = { readonly value: string } | { readonly file: string };
+
+export interface ClusterAccess {
+  /** Without a trailing slash. */
+  readonly server: string;
+  readonly namespace: string;
+  readonly proxyUrl?: string | undefined;
+  readonly authority?: Material | undefined;
+  readonly token?: Material | undefined;
+  readonly certificate?: Material | undefined;
+  readonly key?: Material | undefined;
+  readonly exec?: ExecPlugin | undefined;
+}
+
+/** What overrides the current context and its namespace. */
+export interface ContextChoice {
+  readonly context?: string | undefined;
+  readonly namespace?: string | undefined;
+}
+
+const anything: Decoder<unknown> = (value) => value;
+const anyText = text({ what: "text", maxChars: KUBECONFIG_MAX_BYTES, minChars: 0 });
+const maybeText = optional(anyText);
+const maybeList = <T>(item: Decoder<T>) => optional(list(item, KUBECONFIG_ITEMS_MAX));
+
+const base64 = optional((value, path) => {
+  try {
+    return atob(anyText(value, path));
+  } catch {
+    throw decodeError(path, "is not base64");
+  }
+});
+
+/** Ignoring such a field would connect in another way, or as another user, than kubectl does. */
+const unsupported = (instead: string) =>
+  optional((value, path) => {
+    if (value) throw decodeError(path, `is not supported: ${instead}`);
+  });
+
+const execPlugin = object({
+  apiVersion: oneOf(["client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1"]),
+  command: anyText,
+  args: maybeList(anyText),
+  env: maybeList(object({ name: anyText, value: anyText })),
+  installHint: maybeText,
+  interactiveMode: maybeText,
+  provideClusterInfo: optional(anything),
+});
+export type ExecPlugin = Decoded<typeof execPlugin>;
+
+const SECTIONS = {
+  context: object({ cluster: anyText, user: maybeText, namespace: maybeText }),
+  cluster: object({
+    server: anyText,
+    "proxy-url": maybeText,
+    "certificate-authority": maybeText,
+    "certificate-authority-data": base64,
+    "insecure-skip-tls-verify": unsupported("set certificate-authority"),
+    "tls-server-name": unsupported("use a name from the certificate as the server"),
+  }),
+  user: object({
+    token: maybeText,
+    tokenFile: maybeText,
+    "client-certificate": maybeText,
+    "client-certificate-data": base64,
+    "client-key": maybeText,
+    "client-key-data": base64,
+    exec: optional(execPlugin),
+    "auth-provider": unsupported("use an exec plugin"),
+    username: unsupported("use a token or a certificate"),
+    as: unsupported("log in as that user"),
+  }),
+};
+
+/** Only the chosen entries are decoded, so that another cluster's settings are never in the way. */
+const entries = maybeList(
+  object({ name: anyText, context: optional(anything), cluster: optional(anything), user: optional(anything) }),
+);
+const kubeconfig = object({ "current-context": maybeText, contexts: entries, clusters: entries, users: entries });
+type Kubeconfig = Decoded<typeof kubeconfig> & { readonly file: string };
+
+/** The files that kubectl reads by default. Like kubectl, this skips those of a list that do not exist. */
+export async function defaultKubeconfigs(environment: Environment): Promise<string[]> {
+  const listed = environment("KUBECONFIG")?.split(":").filter(Boolean) ?? [];
+  if (listed.length === 0) return [join(environment("HOME") ?? "", ".kube", "config")];
+  const found = (await Promise.all(listed.map((file) => Deno.stat(file).then(() => [file], () => [])))).flat();
+  return found.length > 0 ? found : listed;
+}
+
+/** Of several files, the first that defines something wins. @throws {FleetError} `E_CONFIG` */
+export function readKubeconfig(files: readonly string[], choice: ContextChoice = {}): Promise<ClusterAccess> {
+  return asConfigError(`the kubeconfig ${files.join(":")}`, async () => {
+    const configs = await Promise.all(files.map(parseKubeconfig));
+    const current = choice.context ?? configs.map((config) => config["current-context"]).find(Boolean);
+    if (current === undefined) throw decodeError("current-context", "is not set, so name a context");
+    const [context] = section(configs, "context", current);
+    const [cluster, clusterFolder] = section(configs, "cluster", context.cluster);
+    const [user, folder] = context.user ? section(configs, "user", context.user) : [SECTIONS.user({}, ""), ""];
+    if (!/^https?:\/\/[^@]+$/.test(cluster.server) || !URL.canParse(cluster.server)) {
+      throw decodeError("cluster.server", "must be a URL such as https://cluster.example:6443");
+    }
+    const server = cluster.server.replace(/\/$/, "");
+    const namespace = namespaceName(choice.namespace ?? (context.namespace || "default"), "namespace");
+    // As with kubectl, no login is sent in the clear. `kubectl proxy` needs none.
+    if (server.startsWith("http:")) return { server, namespace };
+    const { exec } = user;
+    return {
+      server,
+      namespace,
+      proxyUrl: cluster["proxy-url"] || undefined,
+      authority: material(cluster["certificate-authority-data"], clusterFolder, cluster["certificate-authority"]),
+      token: material(user.tokenFile ? undefined : user.token, folder, user.tokenFile),
+      certificate: material(user["client-certificate-data"], folder, user["client-certificate"]),
+      key: material(user["client-key-data"], folder, user["client-key"]),
+      exec: exec?.command.includes("/") ? { ...exec, command: resolve(folder, exec.command) } : exec,
+    };
+  });
+}
+
+/** The login of the pod in which this program runs. @throws {FleetError} `E_CONFIG` */
+export function inClusterAccess(
+  environment: Environment,
+  directory: string,
+  namespace?: string,
+): Promise<ClusterAccess> {
+  return asConfigError("the pod's service account", async () => {
+    const host = environment("KUBERNETES_SERVICE_HOST");
+    if (!host) throw new Error("KUBERNETES_SERVICE_HOST is not set; outside a cluster, set kubernetes.kubeconfig");
+    const file = (name: string) => ({ file: join(directory, name) });
+    return {
+      server: `https://${host.includes(":") ? `[${host}]` : host}:${environment("KUBERNETES_SERVICE_PORT") || 443}`,
+      namespace: namespaceName(namespace ?? await readMaterial(file("namespace")), "namespace"),
+      authority: file("ca.crt"),
+      token: file("token"),
+    };
+  });
+}
+
+export async function readMaterial(material: Material | undefined): Promise<string | undefined> {
+  return material && ("value" in material ? material.value : await readText(material.file)).trim();
+}
+
+/** Any mode is accepted: Kubernetes mounts tokens readable for all. */
+async function readText(file: string): Promise<string> {
+  return writtenText(await readGuardedFile(file, { what: "file", maxBytes: KUBECONFIG_MAX_BYTES, forbiddenMode: 0 }));
+}
+
+async function parseKubeconfig(file: string): Promise<Kubeconfig> {
+  const document = parseDocument(await readText(file), { merge: true });
+  const [error] = document.errors;
+  // The parser's message quotes the line, which may hold a key.
+  if (error !== undefined) throw new Error(`line ${error.linePos?.[0].line} of ${file} is not valid YAML`);
+  // kubectl writes null for an empty list.
+  return { file, ...kubeconfig(document.toJS({ reviver: (_, value) => value ?? undefined }) ?? {}, "") };
+}
+
+/** A named entry, and the folder that its paths are relative to. */
+function section<S extends keyof typeof SECTIONS>(configs: readonly Kubeconfig[], kind: S, name: string) {
+  for (const config of configs) {
+    const entry = config[`${kind}s` as const]?.find((entry) => entry.name === name);
+    if (entry === undefined) continue;
+    return [SECTIONS[kind](entry[kind] ?? {}, kind) as Decoded<typeof SECTIONS[S]>, dirname(config.file)] as const;
+  }
+  throw decodeError(`${kind}s`, `has no ${kind} named ${JSON.stringify(name)}`);
+}
+
+function material(value: string | undefined, folder: string, file: string | undefined): Material | undefined {
+  return value ? { value } : file ? { file: resolve(folder, file) } : undefined;
+}
+
+/** Also reads the files that the access names, because a missing one would later look like a refused login. */
+async function asConfigError(what: string, find: () => Promise<ClusterAccess>): Promise<ClusterAccess> {
+  try {
+    const access = await find();
+    await Promise.all([access.authority, access.token, access.certificate, access.key].map(readMaterial));
+    return access;
+  } catch (error) {
+    throw new FleetError(`Cannot use ${what}: ${errorText(error)}`, { code: "E_CONFIG", failureClass: "environment" });
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Keeps a cluster login fresh: rereads rotated files, and reruns an exec plugin when its credential expires.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/defined.ts";
+import { errorText, FleetError } from "../../../contracts/errors.ts";
+import { KUBE_EXEC_TIMEOUT_MS, KUBE_LOGIN_REREAD_MS } from "../../../contracts/limits.ts";
+import { type Clock, withDeadline } from "../../../lib/deadline.ts";
+import { trustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
+import { type ClusterAccess, type ExecPlugin, readMaterial } from "./kubeconfig.ts";
+
+/** What a request needs to be authenticated. */
+export interface Session {
+  readonly client: Deno.HttpClient;
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+interface Credential {
+  readonly token: string | undefined;
+  readonly cert: string | undefined;
+  readonly key: string | undefined;
+  readonly expiresAtMs: number;
+}
+
+export class Login {
+  readonly #access: ClusterAccess;
+  readonly #clock: Clock;
+  readonly #closed: AbortSignal;
+  #session: Session | undefined;
+  #renewing: Promise<Session> | undefined;
+  #expiresAtMs = 0;
+  /** The options of the session's client, which keeps its connections for as long as they do not change. */
+  #clientOptions = "";
+
+  constructor(access: ClusterAccess, clock: Clock, closed: AbortSignal) {
+    this.#access = access;
+    this.#clock = clock;
+    this.#closed = closed;
+    closed.addEventListener("abort", () => this.#session?.client.close(), { once: true });
+  }
+
+  /** Concurrent requests share one renewal. @throws {FleetError} `E_STORE_AUTH` */
+  async session(): Promise<Session> {
+    if (this.#session !== undefined && this.#clock.nowMs() < this.#expiresAtMs) return this.#session;
+    return await (this.#renewing ??= this.#renew().finally(() => this.#renewing = undefined));
+  }
+
+  /** Reports that the server did not accept a session. */
+  expire(session: Session): void {
+    if (session === this.#session) this.#expiresAtMs = 0;
+  }
+
+  async #renew(): Promise<Session> {
+    const { authority, proxyUrl, server } = this.#access;
+    try {
+      const ca = await readMaterial(authority);
+      const { cert, expiresAtMs, key, token } = await this.#credential(ca);
+      // The runtime's error for an invalid header would quote the token.
+      if (token && !/^[\x20-\x7e]+$/.test(token)) throw new Error("the token is not one line of ASCII text");
+      this.#closed.throwIfAborted();
+      const caCerts = ca === undefined ? trustedAuthorities(undefined) : [ca];
+      // Over HTTP/2, a few watches with unread data use up the connection's window and block every other request.
+      const options = defined({ caCerts, cert, key, http2: false, proxy: proxyUrl ? { url: proxyUrl } : undefined });
+      let client = this.#session?.client;
+      if (client === undefined || JSON.stringify(options) !== this.#clientOptions) {
+        client = Deno.createHttpClient(options);
+        this.#session?.client.close();
+        this.#clientOptions = JSON.stringify(options);
+      }
+      this.#expiresAtMs = expiresAtMs;
+      return this.#session = { client, headers: token ? { authorization: `Bearer ${token}` } : {} };
+    } catch (error) {
+      const options = { code: "E_STORE_AUTH", retry: "transient", failureClass: "environment" } as const;
+      throw new FleetError(`Cannot log in to ${server}: ${errorText(error)}`, options);
+    }
+  }
+
+  async #credential(ca: string | undefined): Promise<Credential> {
+    const { exec, server, ...files } = this.#access;
+    const [token, cert, key] = await Promise.all([files.token, files.certificate, files.key].map(readMaterial));
+    if (exec === undefined || token || cert) {
+      return { token, cert, key, expiresAtMs: this.#clock.nowMs() + KUBE_LOGIN_REREAD_MS };
+    }
+    const cluster = exec.provideClusterInfo ? { server, "certificate-authority-data": ca && btoa(ca) } : undefined;
+    const run = (signal: AbortSignal) => runPlugin(exec, cluster, signal);
+    return await withDeadline(KUBE_EXEC_TIMEOUT_MS, `run ${exec.command}`, run, { signal: this.#closed });
+  }
+}
+
+async function runPlugin(plugin: ExecPlugin, cluster: object | undefined, signal: AbortSignal): Promise<Credential> {
+  const { apiVersion, args = [], command, env = [], installHint, interactiveMode } = plugin;
+  const interactive = interactiveMode !== "Never" && Deno.stdin.isTerminal();
+  const request = JSON.stringify({ apiVersion, kind: "ExecCredential", spec: { interactive, cluster } });
+  let output;
+  try {
+    output = await new Deno.Command(command, {
+      args,
+      env: { ...Object.fromEntries(env.map(({ name, value }) => [name, value])), KUBERNETES_EXEC_INFO: request },
+      stdin: interactive ? "inherit" : "null",
+      stdout: "piped",
+      stderr: "inherit",
+      signal,
+    }).spawn().output();
+  } catch (error) {
+    if (!(error instanceof Deno.errors.NotFound)) throw error;
+    throw new Error(`the exec plugin ${command} is not installed${installHint ? `: ${installHint}` : ""}`);
+  }
+  if (!output.success) throw new Error(`the exec plugin ${command} exited with code ${output.code}`);
+  let status;
+  try {
+    status = JSON.parse(new TextDecoder().decode(output.stdout)).status;
+  } catch { /* The parser's message would quote the secret. */ }
+  const { clientCertificateData: cert, clientKeyData: key, expirationTimestamp, token } = status ?? {};
+  if (!token && !cert) {
+    throw new Error(`the exec plugin ${command} printed no ExecCredential with a token or certificate`);
+  }
+  return { token, cert, key, expiresAtMs: Date.parse(expirationTimestamp) || Infinity };
+}

@@ -1,0 +1,60 @@
+/**
+ * The fleet's resources as Kubernetes objects: their paths, and their decoding.
+ *
+ * @module
+ */
+import { errorText, FleetError, isFleetError } from "../../../contracts/errors.ts";
+import { bounded } from "../../../contracts/formats.ts";
+import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../kinds/registry.ts";
+import type { ResourceOf, StoreChange } from "../port.ts";
+import { resourceOfParts } from "../resource_document.ts";
+import type { KubeObject } from "./client.ts";
+
+/**
+ * The spec of an object that has none. A device without groups is created so, because whoever writes `spec.groups` owns
+ * it, and the first server-side apply of real groups would fail with a conflict.
+ */
+export const IMPLIED_SPECS: Readonly<Partial<Record<ResourceKind, object>>> = { Device: { groups: [] } };
+
+export function pluralOf(kind: ResourceKind): string {
+  return `${kind.toLowerCase()}s`;
+}
+
+export function collectionPath(namespace: string, kind: ResourceKind): string {
+  return `/apis/${API_VERSION}/namespaces/${namespace}/${pluralOf(kind)}`;
+}
+
+export function definitionPath(kind: ResourceKind): string {
+  return `/apis/apiextensions.k8s.io/v1/customresourcedefinitions/${pluralOf(kind)}.${API_VERSION.split("/")[0]}`;
+}
+
+/** @throws {FleetError} `E_STORE_MALFORMED` for an object that breaks a rule which its CRD cannot express */
+export function resourceOf<K extends ResourceKind>(kind: K, object: KubeObject): ResourceOf[K] {
+  const { metadata: { creationTimestamp, labels, name, resourceVersion }, spec = IMPLIED_SPECS[kind], status } = object;
+  try {
+    const metadata = {
+      ...object.metadata,
+      name: KINDS[kind].name(name, "metadata.name"),
+      // kubectl can omit or change a forced label.
+      labels: { ...labels, ...KINDS[kind].forcedLabels?.(name) },
+      creationTimestamp: new Date(creationTimestamp).toISOString(),
+    };
+    return resourceOfParts({ kind, metadata, spec, status }, resourceVersion);
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    throw new FleetError(`Cannot read ${qualifiedName(kind, name)}: ${error.message}`, { code: "E_STORE_MALFORMED" });
+  }
+}
+
+export function changeOf<K extends ResourceKind>(
+  kind: K,
+  object: KubeObject,
+): Exclude<StoreChange<K>, { kind: "delete" }> {
+  try {
+    return { kind: "put", resource: resourceOf(kind, object) };
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return { kind: "malformed", name: object.metadata.name, problem: bounded(errorText(error)) };
+  }
+}

@@ -1,0 +1,196 @@
+/**
+ * The resource store on the custom resources of one Kubernetes namespace.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/errors.ts";
+import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../kinds/registry.ts";
+import { sameJson } from "../../same_json.ts";
+import type {
+  ChangesSpan,
+  OnMalformed,
+  ResourceInput,
+  ResourceOf,
+  ResourceStore,
+  SpecMembers,
+  StoreChange,
+  StoreDelete,
+  StoreEvent,
+  StoreWrite,
+} from "../port.ts";
+import { checkInput, type Rewrite, rewriteEffect, specChange } from "../write_rules.ts";
+import { type ClientOptions, KubeClient, type KubeObject, transientError } from "./client.ts";
+import type { ClusterAccess } from "./kubeconfig.ts";
+import { changeOf, collectionPath, IMPLIED_SPECS, pluralOf, resourceOf } from "./objects.ts";
+import { watchKind, type WatchOptions } from "./watch.ts";
+
+export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
+  /** The program, as `metadata.managedFields` shows it. */
+  readonly fieldManager: string;
+  readonly onMalformed?: OnMalformed | undefined;
+}
+
+type Refusal = Extract<StoreDelete, { ok: false }>;
+
+export class KubernetesStore implements ResourceStore {
+  readonly namespace: string;
+  readonly #client: KubeClient;
+  readonly #options: KubernetesStoreOptions;
+
+  constructor(access: ClusterAccess, options: KubernetesStoreOptions) {
+    this.namespace = access.namespace;
+    this.#client = new KubeClient(access, options);
+    this.#options = options;
+  }
+
+  async list<K extends ResourceKind>(kind: K): Promise<ResourceOf[K][]> {
+    const resources: ResourceOf[K][] = [];
+    for await (const { items } of this.#pages(kind)) {
+      for (const change of items.map((object) => changeOf(kind, object))) {
+        if (change.kind === "put") resources.push(change.resource);
+        else this.#options.onMalformed?.(kind, change.name, change.problem);
+      }
+    }
+    return resources.sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
+  }
+
+  /** Compares a new list with the caller's cache, because a watch never says that it has caught up. */
+  async changes<K extends ResourceKind>(
+    kind: K,
+    { cachedVersions, notOlderThan, since }: ChangesSpan,
+    onEvent: (event: StoreChange<K>) => void,
+  ): Promise<void> {
+    const unlisted = new Map(since === null ? [] : cachedVersions?.());
+    for await (const { items, metadata: { resourceVersion } } of this.#pages(kind)) {
+      if (Number(resourceVersion) < Number(notOlderThan)) {
+        const problem = `the store answers as of ${resourceVersion}, before ${notOlderThan}`;
+        throw transientError("E_STORE_BEHIND", `Cannot read every ${kind}: ${problem}`);
+      }
+      for (const object of items) {
+        if (unlisted.get(object.metadata.name) !== object.metadata.resourceVersion) onEvent(changeOf(kind, object));
+        unlisted.delete(object.metadata.name);
+      }
+    }
+    for (const name of unlisted.keys()) onEvent({ kind: "delete", name });
+  }
+
+  async get<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
+    const object = await this.#read(kind, name);
+    return object && resourceOf(kind, object);
+  }
+
+  async create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>> {
+    const { annotations, labels, spec } = checkInput(kind, input);
+    const written = await this.#write(kind, "POST", collectionPath(this.namespace, kind), {
+      metadata: { name: input.name, labels, annotations },
+      spec: sameJson(spec, IMPLIED_SPECS[kind]) ? undefined : spec,
+    });
+    return written.ok ? written : { ok: false, why: "exists" };
+  }
+
+  async replace<K extends ResourceKind>(
+    kind: K,
+    input: ResourceInput<K>,
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>> {
+    const rewrite = checkInput(kind, input);
+    return await this.#rewrite(kind, input.name, resourceVersion, () => rewrite);
+  }
+
+  changeSpec<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    members: SpecMembers<K>,
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>> {
+    return this.#rewrite(kind, name, resourceVersion, (resource, spec) => specChange(kind, resource, spec, members));
+  }
+
+  async replaceStatus<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    status: NonNullable<ResourceOf[K]["status"]>,
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>> {
+    const object = { metadata: { name, resourceVersion }, status: KINDS[kind].status(status, "status") };
+    return await this.#write(kind, "PUT", `${this.#path(kind, name)}/status`, object);
+  }
+
+  async delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete> {
+    return await this.#client.request({
+      what: `delete ${qualifiedName(kind, name)}`,
+      method: "DELETE",
+      path: this.#path(kind, name),
+      body: { preconditions: { resourceVersion } },
+    }).then(() => ({ ok: true } as const), refusalOf);
+  }
+
+  watch<K extends ResourceKind>(kind: K, signal: AbortSignal): AsyncIterable<StoreEvent<K>> {
+    return watchKind(this.#client, kind, this.#options, signal);
+  }
+
+  close(): void {
+    this.#client.close();
+  }
+
+  /** Writes back the whole object, so that other tools' annotations, finalizers and owners stay. */
+  async #rewrite<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    resourceVersion: string,
+    change: (resource: ResourceOf[K], storedSpec: unknown) => Rewrite<K>,
+  ): Promise<StoreWrite<K>> {
+    const object = await this.#read(kind, name);
+    if (object === null) return { ok: false, why: "not-found" };
+    const resource = resourceOf(kind, object);
+    if (resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
+    const rewrite = change(resource, object.spec ?? resource.spec);
+    const effect = rewriteEffect(kind, resource, rewrite);
+    if (effect === "none") return { ok: true, resource };
+    const annotations = { ...object.metadata.annotations, ...rewrite.annotations };
+    return await this.#write(kind, "PUT", this.#path(kind, name), {
+      metadata: { ...object.metadata, labels: rewrite.labels, annotations },
+      spec: effect === "spec" ? rewrite.document : object.spec,
+    });
+  }
+
+  #write<K extends ResourceKind>(
+    kind: K,
+    method: "POST" | "PUT",
+    path: string,
+    object: { readonly metadata: { name: string; [member: string]: unknown }; readonly spec?: unknown },
+  ): Promise<StoreWrite<K>> {
+    return this.#client.request({
+      what: `write ${qualifiedName(kind, object.metadata.name)}`,
+      method,
+      path,
+      // Without `Strict`, an outdated CRD would silently drop the fields that it does not know.
+      query: { fieldManager: this.#options.fieldManager, fieldValidation: "Strict" },
+      body: { apiVersion: API_VERSION, kind, ...object },
+    }).then((written) => ({ ok: true, resource: resourceOf(kind, written) } as const), refusalOf);
+  }
+
+  async #read(kind: ResourceKind, name: string): Promise<KubeObject | null> {
+    try {
+      return await this.#client.request({ what: `read ${qualifiedName(kind, name)}`, path: this.#path(kind, name) });
+    } catch (error) {
+      if (isFleetError(error, "E_STORE_NOT_FOUND")) return null;
+      throw error;
+    }
+  }
+
+  #pages(kind: ResourceKind) {
+    return this.#client.pages(`list ${pluralOf(kind)}`, collectionPath(this.namespace, kind));
+  }
+
+  #path(kind: ResourceKind, name: string): string {
+    return `${collectionPath(this.namespace, kind)}/${KINDS[kind].name(name, "metadata.name")}`;
+  }
+}
+
+function refusalOf(error: unknown): Refusal {
+  if (isFleetError(error, "E_STORE_CONFLICT")) return { ok: false, why: "conflict" };
+  if (isFleetError(error, "E_STORE_NOT_FOUND")) return { ok: false, why: "not-found" };
+  throw error;
+}

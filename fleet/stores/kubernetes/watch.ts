@@ -1,0 +1,91 @@
+/**
+ * Lists and watches one kind, as the events that an informer expects of a store.
+ *
+ * @module
+ */
+import { type FleetError, isFleetError } from "../../../contracts/errors.ts";
+import type { ResourceKind } from "../../../contracts/resource.ts";
+import { Backoff } from "../../../lib/async.ts";
+import type { StoreEvent } from "../port.ts";
+import type { KubeClient } from "./client.ts";
+import { DeletionLedger, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
+import { changeOf, collectionPath, pluralOf } from "./objects.ts";
+
+export interface WatchOptions {
+  /** Required of whoever removes things. Without it a watch misses some deletions, and mistakes losses for others. */
+  readonly ledger?: LedgerOptions;
+  /** Called with the error each time a running watch fails, and without one when it has recovered. */
+  readonly onWatchState?: (kind: ResourceKind, error?: FleetError) => void;
+}
+
+/** Throws if the first list fails. After that it recovers by itself, like the watch of a bucket. */
+export async function* watchKind<K extends ResourceKind>(
+  client: KubeClient,
+  kind: K,
+  options: WatchOptions,
+  signal: AbortSignal,
+): AsyncGenerator<StoreEvent<K>> {
+  const { clock, retry } = client;
+  const backoff = new Backoff(clock, retry);
+  let hasListed = false;
+  let isFailing = false;
+  while (!signal.aborted) {
+    let currentSinceMs = Infinity;
+    try {
+      for await (const event of listAndWatch(client, kind, options, signal)) {
+        if (event.kind === "current") {
+          if (isFailing) options.onWatchState?.(kind);
+          [hasListed, isFailing, currentSinceMs] = [true, false, clock.monotonicMs()];
+        }
+        yield event;
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!hasListed || !isFleetError(error)) throw error;
+      // An expired version is routine.
+      if (error.code !== "E_STORE_EXPIRED") {
+        isFailing = true;
+        options.onWatchState?.(kind, error);
+      }
+    }
+    yield { kind: "restarted" };
+    // A successful list is not enough: if only watches failed, the whole fleet would be listed in a tight loop.
+    if (clock.monotonicMs() - currentSinceMs > retry.maxMs) backoff.reset();
+    await backoff.pause(signal);
+  }
+}
+
+async function* listAndWatch<K extends ResourceKind>(
+  client: KubeClient,
+  kind: K,
+  options: WatchOptions,
+  signal: AbortSignal,
+): AsyncGenerator<StoreEvent<K>> {
+  const what = `watch ${pluralOf(kind)}`;
+  const path = collectionPath(client.namespace, kind);
+  const ledger = options.ledger && LEDGER_KINDS.includes(kind)
+    ? new DeletionLedger(client, kind, options.ledger, signal)
+    : undefined;
+  await ledger?.load();
+  let version = "";
+  for await (const { items, metadata } of client.pages(what, path, signal)) {
+    version = metadata.resourceVersion;
+    await Promise.all(items.map((object) => ledger?.recordPresent(object)));
+    for (const object of items) yield changeOf(kind, object);
+  }
+  for (const name of await ledger?.judgeAbsent(version) ?? []) yield { kind: "delete", name };
+  yield { kind: "current" };
+  for await (const { object, type } of client.watch(what, path, version, signal)) {
+    const { name, resourceVersion } = object.metadata;
+    if (type === "BOOKMARK") {
+      // The next bookmark makes up for a failure, so an outage of NATS costs no new list.
+      await ledger?.recordPosition(resourceVersion).catch(() => {});
+    } else if (type === "DELETED") {
+      await ledger?.recordDeleted(name);
+      yield { kind: "delete", name };
+    } else {
+      if (type === "ADDED") await ledger?.recordPresent(object);
+      yield changeOf(kind, object);
+    }
+  }
+}

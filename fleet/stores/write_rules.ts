@@ -1,0 +1,58 @@
+/**
+ * What every store checks before a write, so that they accept and refuse the same things.
+ *
+ * @module
+ */
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { labels as labelsFormat } from "../../contracts/formats.ts";
+import { type Annotations, annotations as annotationsFormat, type ResourceKind } from "../../contracts/resource.ts";
+import type { Labels } from "../kinds/kind.ts";
+import { KINDS } from "../kinds/registry.ts";
+import type { ResourceInput, ResourceOf, SpecMembers } from "./port.ts";
+
+/** The validated content of a write. */
+export interface Rewrite<K extends ResourceKind> {
+  readonly labels: Labels;
+  /** Added to the stored ones. */
+  readonly annotations?: Annotations | undefined;
+  readonly spec: ResourceOf[K]["spec"];
+  /** The spec to store, including members that this version does not know. */
+  readonly document: unknown;
+}
+
+/** Validates a writer's input and adds the forced labels. */
+export function checkInput<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Rewrite<K> {
+  const rules = KINDS[kind];
+  const name = rules.name(input.name, "metadata.name");
+  // Added before validation, so that they count towards the limit on labels.
+  const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
+  const annotations = input.annotations && annotationsFormat(input.annotations, "metadata.annotations");
+  const spec = rules.spec(input.spec, "spec");
+  return { labels, annotations, spec, document: spec };
+}
+
+export function specChange<K extends ResourceKind>(
+  kind: K,
+  { metadata: { labels = {} } }: ResourceOf[K],
+  storedSpec: unknown,
+  members: SpecMembers<K>,
+): Rewrite<K> {
+  const document = { ...(storedSpec as object), ...members };
+  return { labels, spec: KINDS[kind].spec(document, "spec"), document };
+}
+
+/** What a write would change. @throws {FleetError} `E_STORE_IMMUTABLE` */
+export function rewriteEffect<K extends ResourceKind>(
+  kind: K,
+  { metadata: { annotations = {}, labels }, spec }: ResourceOf[K],
+  next: Rewrite<K>,
+): "none" | "metadata" | "spec" {
+  if (canonicalJson(spec) === canonicalJson(next.spec)) {
+    const after = canonicalJson([next.labels, { ...annotations, ...next.annotations }]);
+    return canonicalJson([labels, annotations]) === after ? "none" : "metadata";
+  }
+  const { immutable } = KINDS[kind];
+  if (immutable === undefined) return "spec";
+  throw new FleetError(immutable, { code: "E_STORE_IMMUTABLE", failureClass: "policy", field: "spec" });
+}

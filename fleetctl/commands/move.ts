@@ -1,0 +1,148 @@
+/**
+ * `fleetctl export` and `fleetctl import`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { FLEETCTL_PROBLEMS_MAX, IMPORT_CONCURRENCY, IMPORT_MAX_BYTES } from "../../contracts/limits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
+import { isTerminalRun } from "../../contracts/task_run.ts";
+import { counted } from "../../fleet/display/format.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { ResourceInput, ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import { watchResources } from "../../fleet/stores/store_source.ts";
+import { printableJsonLine } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { exportedItem, MOVED_KINDS, type MovedResource, readExport, renumbered } from "../manifest/export_file.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import { readFleet } from "./changes/confirm.ts";
+import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { deleteResource } from "./delete.ts";
+import type { CommandContext, CommandRunner } from "./runner.ts";
+
+const HELP = `
+Examples:
+  fleetctl export > fleet.json
+  fleetctl import -f fleet.json --namespace harmony-fleet  into Kubernetes
+  fleetctl import -f fleet.json --prune                    back into the embedded store
+
+To move a fleet, stop its operators, export, import, and start them on the new store. No container
+restarts, and no device is upgraded again. Tasks are not moved. An import can be repeated.`;
+
+export function addExport(root: Command, runner: CommandRunner): void {
+  root.command("export").description("print the fleet's resources, to move them to another store")
+    .addHelpText("after", HELP)
+    .action(() => runner.connected(exportCommand, {}));
+}
+
+interface ImportOptions {
+  readonly prune?: boolean;
+  readonly dryRun?: boolean;
+}
+
+export function addImport(root: Command, runner: CommandRunner): void {
+  root.command("import").description("store the resources of an export")
+    .requiredOption("-f, --file <file>", "output of 'fleetctl export', or - for standard input")
+    .option("--prune", "delete the resources that are not in the file, except tasks")
+    .option("--dry-run", "show what would be imported and deleted, but change nothing")
+    .addHelpText("after", HELP)
+    .action(async ({ file, ...options }: ImportOptions & { file: string }) => {
+      const items = readExport(file, await runner.interruptible(() => runner.world.readInput(file, IMPORT_MAX_BYTES)));
+      await runner.connected(importCommand, { ...options, items });
+    });
+}
+
+async function exportCommand(_: object, { fleet: { store }, terminal }: CommandContext, signal: AbortSignal) {
+  const lines: string[][] = [];
+  await withProgress(terminal, "reading the fleet", async () => {
+    for (const kind of MOVED_KINDS) lines.push(await exportedLines(store, kind, signal));
+  });
+  for (const { metadata, status } of await store.list("TaskRun")) {
+    if (status !== undefined && isTerminalRun(status.phase)) continue;
+    await note(terminal, `warning: ${qualifiedName("TaskRun", metadata.name)} has not ended; a move cancels it`);
+  }
+  await terminal.out(`{"apiVersion":"v1","kind":"List","items":[\n${lines.flat().join(",\n")}\n]}\n`);
+  return EXIT.ok;
+}
+
+/** Unlike a list, fails on a malformed resource: an incomplete export would pass for the whole fleet. */
+async function exportedLines(store: ResourceStore, kind: ResourceKind, signal: AbortSignal): Promise<string[]> {
+  const lines = new Map<string, string>();
+  for await (const event of watchResources(store, kind, signal)) {
+    if (event.kind === "current") return [...lines].sort(([a], [b]) => a < b ? -1 : 1).map(([, line]) => line);
+    if (event.kind === "malformed") throw new FleetError(event.problem, { code: "E_STORE_MALFORMED" });
+    if (event.kind === "delete") lines.delete(event.name);
+    else lines.set(event.resource.metadata.name, printableJsonLine(exportedItem(event.resource)).trimEnd());
+  }
+  throw new FleetError(`Cannot export the ${KINDS[kind].plural}: the connection was closed`, { code: "E_BUS_CLOSED" });
+}
+
+async function importCommand(
+  { dryRun, items, prune }: ImportOptions & { readonly items: readonly MovedResource[] },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const would = dryRun ? "would be " : "";
+  const wanted = new Set(items.map(({ kind, name }) => qualifiedName(kind, name)));
+  const extra = (await readFleet(MOVED_KINDS, context))
+    .map(({ kind, metadata: { name } }) => ({ kind, name, label: qualifiedName(kind, name) }))
+    .filter(({ label }) => !wanted.has(label));
+  // They are usually left over from an earlier move, and were deleted in the other store since.
+  if (extra.length > 0 && !prune) {
+    const names = extra.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ label }) => label).join(", ");
+    const problem = `the store has ${counted(extra.length, "resource")} that the file lacks (${names})`;
+    throw new FleetError(`Cannot import: ${problem}; pass --prune to delete them`, { code: "E_CONFLICT" });
+  }
+  for (const { kind, label, name } of extra) {
+    if (!dryRun) await deleteResource(store, kind, name);
+    await terminal.out(`${label} ${would}deleted\n`);
+  }
+  for (const kind of MOVED_KINDS) {
+    const some = items.filter((item) => item.kind === kind);
+    if (!dryRun) await importKind(kind, some, context);
+    await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
+  }
+  return EXIT.ok;
+}
+
+/** Releases go in order of priority, so that after an interruption no device is left to a superseded one. */
+function importKind(kind: ResourceKind, items: readonly MovedResource[], { fleet, terminal }: CommandContext) {
+  const priority = ({ spec }: MovedResource) => "priority" in spec ? spec.priority : 0;
+  const ordered = items.toSorted((a, b) => priority(b) - priority(a));
+  const batch = kind === "Device" ? IMPORT_CONCURRENCY : 1;
+  return withProgress(terminal, `importing ${KINDS[kind].plural}`, async (report) => {
+    for (let done = 0; done < ordered.length; done += batch) {
+      report(`${done} of ${ordered.length}`);
+      await Promise.all(ordered.slice(done, done + batch).map((item) => importOne(fleet.store, item)));
+    }
+  });
+}
+
+async function importOne<K extends ResourceKind>(store: ResourceStore, item: MovedResource<K>): Promise<void> {
+  const { kind, name } = item;
+  await retryOnConflict("import", store, kind, name, async (stored) => {
+    const result = await writeOnce(async () => {
+      const written = stored === null
+        ? await store.create(kind, item)
+        : await store.replace(kind, inputOver(stored, item), stored.metadata.resourceVersion);
+      if (!written.ok || item.status === undefined) return written;
+      const { generation, resourceVersion } = written.resource.metadata;
+      const status = renumbered(item.status, 1, generation);
+      return sameJson(status, written.resource.status)
+        ? written
+        : store.replaceStatus(kind, name, status, resourceVersion);
+    });
+    return result !== "unknown" && result.ok ? "done" : "retry";
+  });
+}
+
+/** Restates the identity for the generation that the stored resource is about to have. */
+function inputOver<K extends ResourceKind>(stored: ResourceOf[K], item: MovedResource<K>): ResourceInput<K> {
+  if (item.annotations === undefined) return item;
+  const identity = resourceIdentity({ ...stored.metadata, annotations: item.annotations, generation: 1 });
+  const generation = stored.metadata.generation + (sameJson(stored.spec, item.spec) ? 0 : 1);
+  return { ...item, annotations: identityAnnotations(item.name, identity, generation) };
+}

@@ -1,0 +1,75 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
+import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { runSpec } from "../../tests/fakes/task_samples.ts";
+import { EXIT } from "../errors.ts";
+
+async function exported() {
+  const source = await MemoryFleet.open();
+  await source.device("d1", ["edge"]);
+  await source.release("stable");
+  await source.deployment("web");
+  const target = await MemoryFleet.open();
+  const run = (line: string, text: string) =>
+    runLine(target, `${line} -f -`, { readInput: async () => new TextEncoder().encode(text) });
+  return { source, target, run, file: (await runLine(source, "export")).out };
+}
+
+Deno.test("an import gives the same export, and repeating it writes nothing", async () => {
+  const { file, run, target } = await exported();
+  await target.deployment("web", { allowedGroups: ["stale"] });
+  assertStringIncludes((await run("import", `\ufeff${file.replaceAll("\n", "\r\n")}`)).out, "1 deployment imported");
+  assertEquals((await runLine(target, "export")).out, file);
+  const stored = () => Promise.all([target.store.list("Device"), target.store.list("FleetDeployment")]);
+  const before = await stored();
+  await run("import", file);
+  assertEquals(await stored(), before);
+});
+
+Deno.test("import deletes what the file lacks only with --prune, and nothing in a dry run", async () => {
+  const { file, run, target } = await exported();
+  await target.deployment("old");
+  const { code, err } = await run("import", file);
+  assertEquals(code, EXIT.conflict);
+  assertStringIncludes(err, "(fleetdeployment/old); pass --prune");
+  assertStringIncludes((await run("import --prune --dry-run", file)).out, "fleetdeployment/old would be deleted");
+  assertEquals((await runLine(target, "get deployments -o name")).out, "fleetdeployment/old\n");
+  await run("import --prune", file);
+  assertEquals((await runLine(target, "get deployments -o name")).out, "fleetdeployment/web\n");
+});
+
+Deno.test("import refuses a damaged file before it writes anything", async () => {
+  const { file, run, target } = await exported();
+  const cases = [
+    [file.slice(0, -4), "it is cut off"],
+    [file.replace('"FleetDeployment"', '"TaskRun"'), "items[2].kind: "],
+    [file.replace("web/", "web/x"), "items[2].metadata.annotations.fleet.nationtech.io/identity: "],
+    [file.replace("web/", "other/"), "lacks the identity"],
+    [file.replace(/\n.*/, "$&$&"), "it has device/d1 twice"],
+  ] as const;
+  for (const [text, problem] of cases) {
+    const { code, err } = await run("import", text);
+    assertEquals(code, EXIT.badDocument);
+    assertStringIncludes(err, problem);
+  }
+  assertEquals(await target.store.list("Device"), []);
+});
+
+Deno.test("export warns of an active task, and prints nothing if a resource is unreadable", async () => {
+  const { source } = await exported();
+  await source.store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
+  assertStringIncludes((await runLine(source, "export")).err, "taskrun/upgrade has not ended");
+  await source.reportAt(BUCKETS.resources, "fleetdeployment.broken", {}, 0);
+  const { code, out } = await runLine(source, "export");
+  assertEquals([code, out], [EXIT.error, ""]);
+});
+
+Deno.test("apply keeps an exported identity, but a renamed copy gets its own", async () => {
+  const { file, run, source, target } = await exported();
+  await run("apply", file);
+  await run("apply", file.replace('"name":"web"', '"name":"copy"'));
+  const uids = (await target.store.list("FleetDeployment")).map(({ metadata }) => resourceIdentity(metadata).uid);
+  assertEquals(uids, [await target.uidOf("copy"), await source.uidOf("web")]);
+});

@@ -1,0 +1,84 @@
+/**
+ * The file of `fleetctl export`: a JSON `List` with one resource per line, each as a new resource at generation 1.
+ *
+ * @module
+ */
+import { decodeError, list, object, oneOf, optional } from "../../contracts/codec.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { labels } from "../../contracts/formats.ts";
+import { IMPORT_MAX_BYTES } from "../../contracts/limits.ts";
+import { annotations, API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+
+/** Devices first, so that their failures are known before any release is. A run would get a new UID, and run again. */
+export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
+
+/** The kinds that are known by their UID outside the store: to devices, and in the record of a rollout. */
+const IDENTIFIED_KINDS: readonly ResourceKind[] = ["AgentRelease", "FleetDeployment"];
+
+export interface MovedResource<K extends ResourceKind = ResourceKind> extends ResourceInput<K> {
+  readonly kind: K;
+  /** Holds what the operator cannot work out again, such as the releases that have failed on a device. */
+  readonly status?: ResourceOf[K]["status"];
+}
+
+export function exportedItem({ apiVersion, kind, metadata, spec, status }: ResourceOf[ResourceKind]): object {
+  const { generation, labels, name } = metadata;
+  const annotations = IDENTIFIED_KINDS.includes(kind)
+    ? identityAnnotations(name, resourceIdentity(metadata), 1)
+    : undefined;
+  return {
+    apiVersion,
+    kind,
+    metadata: { name, labels, annotations },
+    spec,
+    status: status && renumbered(status, generation, 1),
+  };
+}
+
+/** A status for another `metadata.generation`. What was out of date stays so. */
+export function renumbered<S extends object>(status: S, from: number, to: number): S {
+  const renumber = (member: string, value: unknown) =>
+    member === "observedGeneration" && value !== undefined ? (value === from ? to : 0) : value;
+  return JSON.parse(JSON.stringify(status, renumber));
+}
+
+const itemHead = object({ apiVersion: oneOf([API_VERSION]), kind: oneOf(MOVED_KINDS) });
+
+function movedResource(value: unknown, path: string): MovedResource {
+  const { kind } = itemHead(value, path);
+  const { name, spec, status } = KINDS[kind];
+  const { metadata, ...content } = object({
+    metadata: object({ name, labels, annotations: optional(annotations) }),
+    spec,
+    status: optional<NonNullable<MovedResource["status"]>>(status),
+  })(value, path);
+  if (IDENTIFIED_KINDS.includes(kind) && resourceIdentity({ ...metadata, uid: "", generation: 1 }).uid === "") {
+    throw decodeError(`${path}.metadata.annotations`, "lacks the identity that 'fleetctl export' writes");
+  }
+  return { kind, ...metadata, ...content };
+}
+
+const exportFile = object({ kind: oneOf(["List"]), items: list(movedResource, Number.MAX_SAFE_INTEGER) });
+
+/** @throws {FleetError} `E_MANIFEST` with the first problem */
+export function readExport(file: string, bytes: Uint8Array): MovedResource[] {
+  try {
+    if (bytes.length > IMPORT_MAX_BYTES) throw new Error(`it has more than ${IMPORT_MAX_BYTES} bytes`);
+    const { items } = exportFile(JSON.parse(writtenText(bytes)), "");
+    const seen = new Set<string>();
+    for (const name of items.map(({ kind, name }) => qualifiedName(kind, name))) {
+      if (seen.has(name)) throw new Error(`it has ${name} twice`);
+      seen.add(name);
+    }
+    return items;
+  } catch (error) {
+    const problem = error instanceof SyntaxError
+      ? "it is cut off, or not the JSON of 'fleetctl export'"
+      : errorText(error);
+    throw new FleetError(`Cannot import ${file}: ${problem}`, { code: "E_MANIFEST", failureClass: "policy" });
+  }
+}

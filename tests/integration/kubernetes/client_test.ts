@@ -1,0 +1,156 @@
+import { Buffer } from "node:buffer";
+import { sign } from "node:crypto";
+import { assert, assertEquals, assertRejects } from "@std/assert";
+import { PROGRAMS } from "../../../build/programs.ts";
+import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { KUBE_PAGE_ITEMS } from "../../../contracts/limits.ts";
+import { type ClientOptions, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
+import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
+import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
+import type { ApiServer } from "../../kubernetes/api_server.ts";
+import { adminLogin, installCrds, operatorLogin } from "../../kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../kubernetes/shared_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+
+const test = sharedApiServer(installCrds);
+
+function devicesOf(access: ClusterAccess, options?: ClientOptions) {
+  const client = new KubeClient(access, options);
+  const path = collectionPath(access.namespace, "Device");
+  const ending = new AbortController();
+  return {
+    path,
+    pages: () => Array.fromAsync(client.pages("list", path)),
+    watch: (version: string) => client.watch("watch", path, version, ending.signal),
+    [Symbol.dispose]() {
+      ending.abort();
+      client.close();
+    },
+  };
+}
+
+/** The server issues no token for less than ten minutes, so this signs an older one with the test's key. */
+async function expired(server: ApiServer, token: string): Promise<string> {
+  const [header, payload = ""] = token.split(".");
+  const claims = JSON.parse(Buffer.from(payload, "base64url").toString());
+  for (const time of ["iat", "nbf", "exp"]) claims[time] -= 86_400;
+  const signed = `${header}.${Buffer.from(JSON.stringify(claims)).toString("base64url")}`;
+  const key = await Deno.readTextFile(`${server.directory}/server.key`);
+  return `${signed}.${sign("sha256", Buffer.from(signed), { key, dsaEncoding: "ieee-p1363" }).toString("base64url")}`;
+}
+
+test("the operator logs in as a pod does, and picks up the token that replaces an expired one", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const directory = await Deno.makeTempDir({ dir: server.directory });
+  const token = await server.tokenOf(fleet.namespace, "fleet-operator");
+  const config = { nats: { servers: [fleet.nats.url] }, kubernetes: { serviceAccountDirectory: directory } };
+  const files = {
+    "ca.crt": server.caCert,
+    namespace: fleet.namespace,
+    token: await expired(server, token),
+    config: JSON.stringify(config),
+  };
+  for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${directory}/${name}`, text);
+  const { entryPoint, permissions } = PROGRAMS["fleet-operator"];
+  await using operator = new Deno.Command(Deno.execPath(), {
+    args: [
+      "run",
+      "--no-prompt",
+      ...permissions,
+      `${import.meta.dirname}/../../../${entryPoint}`,
+      "--config",
+      `${directory}/config`,
+    ],
+    env: { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: new URL(server.url).port },
+    stderr: "piped",
+  }).spawn();
+  let log = "";
+  void operator.stderr.pipeThrough(new TextDecoderStream()).pipeTo(
+    new WritableStream({ write: (text) => void (log += text) }),
+  );
+  await waitUntil("the refusal", () => log.includes("Unauthorized"), WAIT_MS);
+  await Deno.writeTextFile(`${directory}/token`, token);
+  fleet.world.device("d1");
+  await waitUntil("the caches", () => log.includes("caches are synced"), WAIT_MS);
+  await fleet.world.untilDevice("d1", ({ liveness }) => liveness === "Online");
+  assert(!log.includes(files.token));
+  operator.kill("SIGTERM");
+  assertEquals((await operator.status).code, 0);
+});
+
+test("an exec plugin gives a token or a certificate, and runs again only when that has expired", async (server) => {
+  const { directory } = server;
+  const namespace = await server.createNamespace();
+  await operatorLogin(server, namespace);
+  const token = await server.tokenOf(namespace, "fleet-operator");
+  const script = 'cd "$1"; echo "$KUBERNETES_EXEC_INFO" >>calls; sed -n "$(wc -l <calls)p" "$ANSWERS"';
+  const answers = [
+    { token, expirationTimestamp: "2020-01-01T00:00:00Z" },
+    { token: await expired(server, token) },
+    {
+      clientCertificateData: await Deno.readTextFile(`${directory}/admin.crt`),
+      clientKeyData: await Deno.readTextFile(`${directory}/admin.key`),
+    },
+  ];
+  await Deno.writeTextFile(`${directory}/answers`, answers.map((status) => JSON.stringify({ status })).join("\n"));
+  const exec = {
+    apiVersion: "client.authentication.k8s.io/v1",
+    command: "sh",
+    args: ["-c", script, "plugin", directory],
+    env: [{ name: "ANSWERS", value: "answers" }],
+    provideClusterInfo: true,
+  };
+  using devices = devicesOf(await readKubeconfig([await server.writeKubeconfig(namespace, { exec })]));
+  for (let round = 0; round < 3; round++) await Promise.all([devices.pages(), devices.pages(), devices.pages()]);
+  const calls = (await Deno.readTextFile(`${directory}/calls`)).trim().split("\n");
+  assertEquals(calls.map((line) => JSON.parse(line).spec.cluster.server), answers.map(() => server.url));
+});
+
+test("a watch from a version that the server has not reached is given up", async (server) => {
+  using devices = devicesOf((await adminLogin(server)).access, { watchStallMs: 300 });
+  await assertRejects(() => devices.watch("999999999").next(), FleetError, "no answer within 300 ms");
+});
+
+test("unread watches do not block requests", async (server) => {
+  using devices = devicesOf((await adminLogin(server)).access);
+  const annotations = { filler: "x".repeat(250_000) };
+  const create = (name: string) =>
+    server.must("POST", devices.path, manifest("Device", name, { groups: [] }, { annotations }));
+  const { resourceVersion } = (await create("first")).metadata;
+  for (let index = 0; index < 12; index++) await create(`d${index}`);
+  for (let index = 0; index < 6; index++) await devices.watch(resourceVersion).next();
+  assertEquals((await devices.pages())[0]?.items.length, 13);
+});
+
+test("10,000 devices are listed in pages, and make no resource larger than 100 do", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { store, world } = fleet;
+  const buckets = { specs: BUCKET_SPECS, fleetSize: 10_000, replicas: 1 };
+  await world.release("stable");
+  await world.deployment("web");
+  let count = 0;
+  const sizesAt = async (targets: number) => {
+    await Promise.all(Array.from({ length: 32 }, async () => {
+      while (count < targets) {
+        await store.create("Device", { name: `d${count++}`, labels: {}, spec: { groups: ["edge"] } });
+      }
+    }));
+    const stop = await fleet.operator("cluster", { buckets, statusWriteIntervalMs: 1_000 });
+    const read = () => Promise.all([store.get("AgentRelease", "stable"), store.get("FleetDeployment", "web")]);
+    const isCounted = async () =>
+      (await read()).every((resource) =>
+        resource?.status?.targets === targets && !JSON.stringify(resource).includes("Placing")
+      );
+    await waitUntil(`${targets} targets`, isCounted, 8 * WAIT_MS, 500);
+    await stop();
+    // Counts and versions have more digits, and nothing else may grow.
+    return [...await read(), await store.get("Device", "d0")].map((resource) =>
+      JSON.stringify(resource).replaceAll(/\d+/g, "0").length
+    );
+  };
+  assertEquals(await sizesAt(100), await sizesAt(10_000));
+  using devices = devicesOf(fleet.access);
+  assertEquals((await devices.pages()).map(({ items }) => items.length), Array(20).fill(KUBE_PAGE_ITEMS));
+});

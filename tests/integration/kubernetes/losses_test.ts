@@ -1,0 +1,138 @@
+import { cp } from "node:fs/promises";
+import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/errors.ts";
+import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
+import { definitionPath } from "../../../fleet/stores/kubernetes/objects.ts";
+import { openStore } from "../../../fleet/stores/open_store.ts";
+import { EventTaker } from "../../conformance/resource_store_world.ts";
+import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
+import type { ApiServer } from "../../kubernetes/api_server.ts";
+import { installCrds } from "../../kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../kubernetes/shared_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { type ClusterFleet, clusterFleet, WAIT_MS } from "./cluster_fleet.ts";
+
+const test = sharedApiServer(installCrds);
+
+/** A fleet whose device `d1` runs the deployment `web`. */
+async function runningFleet(server: ApiServer) {
+  const fleet = await clusterFleet(server);
+  const stop = await fleet.operator();
+  fleet.world.device("d1", { heartbeatMs: 1_000 });
+  await fleet.world.groups("d1", ["edge"]);
+  await deploy(fleet, "web", []);
+  return { ...fleet, stop };
+}
+
+/** Its arrival shows that the operator has reconciled `d1` again, and what it has kept. */
+async function deploy({ world }: ClusterFleet, name: string, kept: readonly string[]): Promise<void> {
+  await world.deployment(name);
+  await world.untilTold("d1", [name, ...kept].sort().map((name) => `${name} 1`), WAIT_MS);
+}
+
+test("a deployment or device deleted while the operator was away loses its containers", async (server) => {
+  await using fleet = await runningFleet(server);
+  const { access: cluster, store, world } = fleet;
+  await deploy(fleet, "other", ["web"]);
+  await fleet.stop();
+  await store.delete("FleetDeployment", "web");
+
+  // An observer stores nothing. The operator stores the deletion, and stops before it has acted on it.
+  for (const role of ["observer", "operator"] as const) {
+    const revision = await world.revision(BUCKETS.resources);
+    const other = await openStore({ bus: world.bus, cluster, role });
+    const events = new EventTaker(other, "FleetDeployment");
+    assertEquals(await events.takeUntil("current"), ["put other 1", "delete web", "current"]);
+    await events.end();
+    other.close?.();
+    assertEquals(await world.revision(BUCKETS.resources) === revision, role === "observer");
+  }
+  const stop = await fleet.operator();
+  await world.untilTold("d1", ["other 1"]);
+
+  await stop();
+  await store.delete("Device", "d1");
+  await fleet.operator();
+  await world.untilTold("d1", []);
+  assertEquals((await store.get("Device", "d1"))?.spec.groups, []);
+});
+
+test("deleting the namespace removes no container", async (server) => {
+  await using fleet = await runningFleet(server);
+  await server.must("DELETE", `/api/v1/namespaces/${fleet.namespace}`);
+  // What the namespace controller would do.
+  await server.must("DELETE", fleet.path("FleetDeployment"));
+  const refusals = () => fleet.failures.filter((failure) => failure.includes("their namespace is being deleted"));
+  await waitUntil("the watch and a new list to stop", () => refusals().length > 1, WAIT_MS);
+  assertEquals((await fleet.world.told("d1")).entries, ["web 1"]);
+});
+
+test("kubectl delete crd removes no container, nor does installing the CRDs again", async (server) => {
+  await using fleet = await runningFleet(server);
+  const { store, world } = fleet;
+  const backup = await fleet.fleetctl("$K export");
+  const revision = await world.revision(BUCKETS.desiredState);
+  // First the devices alone: if they came back without groups, the deployment would leave them.
+  for (const kind of ["Device", "FleetDeployment"] as const) {
+    await fleet.kubectl(`delete crd ${definitionPath(kind).split("/").at(-1)}`);
+    const isReported = (error: FleetError) => error.code === "E_STORE_NOT_INSTALLED";
+    await waitUntil("the CRD to be missed", () => store.get(kind, "d1").then(() => false, isReported), WAIT_MS, 100);
+    await installCrds(server, [kind]);
+    const warning = kind === "Device" ? "a device's resource is missing" : "a deployment is missing";
+    await waitUntil(warning, () => world.lines.some((line) => line.includes(warning)), WAIT_MS);
+  }
+  await fleet.stop();
+  await fleet.operator();
+  await store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });
+  await world.untilDevice("d1", () => true);
+  await fleet.fleetctl("$K import -f -", backup);
+  await world.untilDeployment("web", { targets: 1 });
+  await fleet.settled();
+  assertEquals(await world.revision(BUCKETS.desiredState), revision);
+});
+
+test("watches survive a restart of the API server, and a restored etcd removes no container", async (server) => {
+  await using running = await runningFleet(server);
+  await using away = await runningFleet(server);
+  const terminal = new MemoryTerminal();
+  const watching = new AbortController();
+  const watch = running.tryFleetctl("$K watch deployments -o name", "", terminal, watching.signal);
+  await waitUntil("the first list", () => terminal.stdout.includes("web"), WAIT_MS);
+  const [data, backup] = [`${server.directory}/etcd`, `${server.directory}/backup`];
+  const restart = async (whileDown: () => Promise<void>) => {
+    await server.restart(whileDown);
+    await running.settled();
+  };
+
+  await restart(() => cp(data, backup, { recursive: true }));
+  for (const fleet of [running, away]) await deploy(fleet, "later", ["web"]);
+  await waitUntil(
+    "fleetctl to follow",
+    () => terminal.stdout.includes("later") && terminal.stderr.includes("reconnected"),
+    WAIT_MS,
+  );
+  watching.abort();
+  assertStringIncludes((await watch).err, "connection lost");
+  const client = new KubeClient(running.access);
+  const fromBefore = () => client.watch("watch", running.path("Device"), "1", new AbortController().signal).next();
+  assertEquals((await assertRejects(fromBefore, FleetError)).code, "E_STORE_EXPIRED");
+  client.close();
+
+  await away.stop();
+  const tick = async () => {
+    const made = await server.must("POST", "/api/v1/namespaces/default/configmaps", {
+      metadata: { generateName: "x" },
+    });
+    return Number(made.metadata.resourceVersion);
+  };
+  const lostRevision = await tick();
+  await restart(() => Deno.remove(data, { recursive: true }).then(() => Deno.rename(backup, data)));
+  assertEquals(await running.store.get("FleetDeployment", "later"), null);
+  // By the time this operator returns, the revision no longer gives the restore away.
+  while (await tick() <= lostRevision);
+  await away.store.delete("FleetDeployment", "web");
+  await away.operator();
+  await deploy(away, "probe", ["later"]);
+  await deploy(running, "probe", ["later", "web"]);
+});

@@ -1,0 +1,234 @@
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { openStore } from "../../../fleet/stores/open_store.ts";
+import { EXIT } from "../../../fleetctl/errors.ts";
+import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
+import { deployment, release } from "../../fakes/operator_samples.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
+import { installCrds } from "../../kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../kubernetes/shared_server.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { CAPABLE, TaskWorld } from "../operator/task_world.ts";
+import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+
+const test = sharedApiServer(installCrds);
+
+const RELEASE = release({ name: "stable" }).spec;
+const WORKLOAD = deployment({ name: "web" }).spec;
+const EDGE = { groups: ["edge"] };
+
+function web(tag: number) {
+  const containers = [{ name: "app", image: `registry.example/app:${tag}` }];
+  return manifest("FleetDeployment", "web", { ...WORKLOAD, podmanV0: { containers } });
+}
+
+function tasksOf({ world }: ClusterFleet) {
+  const tasks = new TaskWorld(world);
+  return Object.assign(tasks, { [Symbol.asyncDispose]: () => tasks.close() });
+}
+
+test("kubectl applies a run, waits for it, and cannot edit it; two operators upgrade each device once", async (server) => {
+  await using fleet = await clusterFleet(server);
+  await using tasks = tasksOf(fleet);
+  await fleet.operator();
+  await fleet.operator();
+  await tasks.devices(["d1", "d2", "d3"], {}, 1);
+  await fleet.kubectl("apply -f -", manifest("TaskRun", "upgrade", runSpec({ deadlineSeconds: 3_600 })));
+  await fleet.kubectl("wait --for=condition=Complete taskrun/upgrade --timeout=120s");
+  assertEquals([...tasks.systems.values()].map(({ executed }) => executed.length), [1, 1, 1]);
+  assertEquals([tasks.written.length, tasks.written[0]?.deviceId], [3, "d1"]);
+
+  const edit = await fleet.tryKubectl("edit taskrun/upgrade", {
+    env: { KUBE_EDITOR: "sed -i /deadlineSeconds:/s/3600/7200/" },
+  });
+  assertEquals(edit.code, 1);
+  assertStringIncludes(edit.stderr, '"upgrade" is invalid');
+  const changed = JSON.stringify(manifest("TaskRun", "upgrade", runSpec({ deadlineSeconds: 7_200 })));
+  assertStringIncludes((await fleet.tryKubectl("apply -f -", { stdin: changed })).stderr, "cannot be changed");
+  assertEquals((await fleet.store.get("TaskRun", "upgrade"))?.spec.deadlineSeconds, 3_600);
+});
+
+test("the manifest and commands of docs/kubernetes.md upgrade a first device", async (server) => {
+  await using fleet = await clusterFleet(server);
+  await using tasks = tasksOf(fleet);
+  await fleet.operator();
+  fleet.world.device("device-7", { capabilities: CAPABLE });
+  const system = tasks.system("device-7");
+  await fleet.world.untilDevice("device-7", ({ desiredReason }) => desiredReason === "NoGroups");
+  const page = await Deno.readTextFile(new URL("../../../docs/kubernetes.md", import.meta.url));
+  const file = `${server.directory}/first.yaml`;
+  await Deno.writeTextFile(file, /```yaml\n([^`]*)/.exec(page)?.[1]?.replaceAll(/^ {3}/gm, "") ?? "");
+  for (const [, line = ""] of page.matchAll(/\$ kubectl (.*)/g)) {
+    await fleet.kubectl(line.replace("=2h", "=2m").replace("first.yaml", file));
+  }
+  assertEquals(system.executed.length, 1);
+});
+
+test("kubectl label, edit and delete take effect, and server-side apply never meets the operator", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { world } = fleet;
+  await fleet.operator();
+  const device = world.device("d1");
+  world.workloads("d1");
+  await world.untilDevice("d1", () => true);
+  const items = [
+    manifest("Device", "d1", EDGE),
+    manifest("AgentRelease", "stable", RELEASE),
+    manifest("FleetDeployment", "web", { ...web(1).spec, targetSelector: { matchLabels: { site: "basel" } } }),
+  ];
+  const sync = () =>
+    fleet.kubectl("apply --server-side --field-manager=gitops -f -", { apiVersion: "v1", kind: "List", items });
+  await sync();
+  await fleet.kubectl("label device d1 site=basel");
+  await fleet.kubectl("wait --for=condition=Ready agentrelease/stable fleetdeployment/web --timeout=120s");
+  assertEquals(device.version, RELEASE.version);
+  await sync();
+  for (const { kind, metadata: { name } } of items) {
+    const { generation, managedFields } = (await server.must("GET", fleet.path(kind, name))).metadata;
+    assertEquals(generation, kind === "Device" ? 2 : 1);
+    for (const { fieldsV1, manager } of managedFields) assertEquals("f:spec" in fieldsV1, manager === "gitops");
+  }
+  await fleet.tryKubectl("edit fleetdeployment/web", { env: { KUBE_EDITOR: "sed -i s/app:1/app:2/" } });
+  await world.untilTold("d1", ["web 2"]);
+  await fleet.kubectl("delete fleetdeployment web");
+  await world.untilTold("d1", []);
+});
+
+test("a forged status is dropped from a manifest, and corrected if it is written directly", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const status = sampleReleaseStatus({ targets: 99, current: 99 });
+  await server.must("POST", fleet.path("AgentRelease"), { ...manifest("AgentRelease", "stable", RELEASE), status });
+  assertEquals((await fleet.store.get("AgentRelease", "stable"))?.status, undefined);
+  await fleet.operator();
+  await fleet.world.untilRelease("stable", { targets: 0 });
+  await server.must("PATCH", fleet.path("AgentRelease", "stable/status"), { status });
+  await fleet.world.untilRelease("stable", { targets: 0, current: 0 });
+});
+
+test("fleetctl's commands work on a cluster, and keep what other tools have written", async (server) => {
+  await using fleet = await clusterFleet(server);
+  await using tasks = tasksOf(fleet);
+  const { fleetctl, namespace, world } = fleet;
+  await fleet.operator();
+  await tasks.devices(["d1"]);
+  world.workloads("d1");
+  const annotations = { "example.com/owner": "edge" };
+  await server.must("POST", fleet.path("AgentRelease"), manifest("AgentRelease", "stable", RELEASE, { annotations }));
+  await fleetctl("$K apply -f -", web(1));
+  await fleetctl("$K task run upgrade --group edge --yes");
+  await tasks.until("upgrade", { phase: "Complete" });
+  await world.untilRelease("stable", { current: 1 });
+  await world.untilDeployment("web", { ready: 1 });
+  for (
+    const line of [
+      "get devices",
+      "describe device d1",
+      "release devices stable",
+      "deployment devices web",
+      "task devices upgrade",
+    ]
+  ) {
+    assertStringIncludes(await fleetctl(`$K ${line}`), "d1", line);
+  }
+  for (const line of ["confirm d1", "hold d1 --reason repair", "unhold d1"]) await fleetctl(`$K device ${line}`);
+  await fleetctl("$K status");
+  await fleetctl("$K wait deployment web --for=condition=Ready");
+  await fleetctl("$K release pause stable");
+  const { metadata, spec } = await server.must("GET", fleet.path("AgentRelease", "stable"));
+  assertEquals([metadata.annotations, spec.paused], [annotations, true]);
+  const printed = await fleet.kubectl("get agentrelease stable -o yaml");
+  assertEquals(await fleetctl("$K apply -f -", printed), "agentrelease/stable unchanged\n");
+  await fleetctl("$K delete deployment web");
+  await world.untilTold("d1", []);
+
+  assertEquals((await fleet.tryFleetctl("$K get device d2")).code, EXIT.notFound);
+  const stray = await fleet.tryFleetctl("$K -n default apply -f -", printed);
+  assertEquals(stray.code, EXIT.badDocument);
+  assertStringIncludes(stray.err, `metadata.namespace is ${namespace}, but fleetctl uses default`);
+  assertStringIncludes(
+    (await fleet.tryFleetctl("$K -n absent apply -f -", web(1))).err,
+    'namespaces "absent" not found',
+  );
+  const stranger = await server.writeKubeconfig(namespace, { token: "unknown" });
+  assertEquals((await fleet.tryFleetctl(`--kubeconfig ${stranger} get devices`)).code, EXIT.refused);
+  assertStringIncludes((await fleet.tryFleetctl("get devices")).err, "the operator uses Kubernetes");
+});
+
+test("a schedule applied with kubectl starts a run, which outlives it", async (server) => {
+  await using fleet = await clusterFleet(server);
+  await using tasks = tasksOf(fleet);
+  await fleet.operator();
+  await fleet.operator();
+  await tasks.devices(["d1"]);
+  const spec = { schedule: { weekly: { day: "Saturday", at: "23:00" } }, suspend: true, template: runSpec() };
+  await fleet.kubectl("apply -f -", manifest("TaskSchedule", "weekly", spec));
+  await fleet.world.until("TaskSchedule", "weekly", ({ status }) => status !== undefined);
+  await fleet.fleetctl("$K schedule run-now weekly --yes");
+  await fleet.world.until("TaskSchedule", "weekly", ({ status }) => status?.lastRun?.phase === "Complete", WAIT_MS);
+  await fleet.fleetctl("import -f -", await fleet.fleetctl("$K export"));
+  assertStringIncludes(await fleet.fleetctl("get schedule weekly -o json"), '"lastRequest"');
+  await fleet.fleetctl("$K delete schedule weekly");
+  assertEquals([(await fleet.store.list("TaskRun")).length, tasks.written.length], [1, 1]);
+});
+
+test("a fleet moves into a cluster and back without a restart or a second upgrade", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { fleetctl, world } = fleet;
+  const embedded = await openStore({ bus: world.bus });
+  const reaches = (desiredReason: string) =>
+    waitUntil(
+      desiredReason,
+      async () => (await embedded.get("Device", "d1"))?.status?.desiredReason === desiredReason,
+      WAIT_MS,
+    );
+  let stop = await fleet.operator("embedded");
+  const device = world.device("d1", {
+    outcome: ({ targetVersion }) => targetVersion === "1.1.0" ? "failed" : "complete",
+  });
+  const workloads = world.workloads("d1");
+  const runs = (...wanted: string[]) =>
+    waitUntil(wanted.join(), () => workloads.running.join() === wanted.join(), WAIT_MS);
+  const old = manifest("FleetDeployment", "old", WORKLOAD);
+  for (const input of [web(1), web(2), old, manifest("AgentRelease", "bad", RELEASE), manifest("Device", "d1", EDGE)]) {
+    await fleetctl("apply -f -", input);
+  }
+  await reaches("Failed");
+  // From here on, only the device's status remembers the failure.
+  await fleetctl("apply -f -", manifest("AgentRelease", "good", { ...RELEASE, version: "1.2.0", priority: 1 }));
+  await reaches("UpToDate");
+  await runs("old 1", "web 2");
+  await fleet.settled();
+  await stop();
+  await embedded.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
+  workloads.history.length = 0;
+  const revisions = () =>
+    Promise.all(
+      [BUCKETS.desiredState, BUCKETS.upgradeIntent, BUCKETS.releaseRollout].map((name) => world.revision(name)),
+    );
+  const before = await revisions();
+
+  await fleetctl("$K import -f -", await fleetctl("export"));
+  stop = await fleet.operator();
+  await fleet.kubectl("wait --for=condition=Ready fleetdeployment/web agentrelease/good --timeout=120s");
+  await fleet.settled();
+  assertEquals([await revisions(), await fleet.store.list("TaskRun")], [before, []]);
+  assertMatch(await fleetctl("$K deployment devices web"), /d1 .* ready +ready/);
+  await fleetctl("$K delete release good");
+  await world.untilDevice("d1", ({ desiredReason }) => desiredReason === "Failed");
+  await fleetctl("$K delete deployment old");
+  await runs("web 2");
+  for (const generation of [3, 4]) {
+    await fleet.kubectl("apply -f -", web(generation));
+    await runs(`web ${generation}`);
+  }
+  await fleet.settled();
+  await stop();
+
+  await fleetctl("import --prune -f -", await fleetctl("$K export"));
+  await fleet.operator("embedded");
+  await fleetctl("apply -f -", manifest("FleetDeployment", "new", WORKLOAD));
+  await runs("new 1", "web 4");
+  assertEquals(workloads.history, ["-old", "~web", "~web", "+new"]);
+  assertEquals(device.executed.map(({ targetVersion }) => targetVersion), ["1.1.0", "1.2.0"]);
+  assert(!(await fleet.tryFleetctl("get devices")).err.includes("Kubernetes"));
+});
