@@ -40,6 +40,7 @@ export class FleetCounts {
   readonly #sites = new Map<string, Site>();
   readonly #mostlySilent = new Map<string, Site>();
   readonly #pendingSilent = new Map<string, number>();
+  readonly #available = new Map<string, number>();
   readonly #silences = new Timeline();
   readonly #expiries = new Timeline();
 
@@ -82,6 +83,11 @@ export class FleetCounts {
     return this.#pendingSilent.get(release) ?? 0;
   }
 
+  /** How many of a release's pending targets could start now: they are online and not on hold. */
+  availableTo(release: string): number {
+    return this.#available.get(release) ?? 0;
+  }
+
   /** Sorted by name. Devices without the label are in no site. */
   sites(): SiteCounts[] {
     return [...this.#sites].map(([name, site]) => siteCounts(name, site)).sort(bySite);
@@ -112,6 +118,9 @@ export class FleetCounts {
       this.#expiries.add(Date.parse(status.credentialsExpireAt), by);
     }
     if (liveness !== "Online" && state === "pending") addCount(this.#pendingSilent, status?.desiredRelease ?? "", by);
+    if (liveness === "Online" && state === "pending" && status?.desiredReason !== "OnHold") {
+      addCount(this.#available, status?.desiredRelease ?? "", by);
+    }
 
     const name = metadata.labels?.[SITE_LABEL];
     if (name === undefined) return;

@@ -16,7 +16,6 @@ import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 import { Tally } from "./tally.ts";
-import { addCount } from "./timeline.ts";
 
 /** Something that a running operator would have done by now. */
 export interface OverdueWork {
@@ -51,7 +50,6 @@ export class FleetView {
   readonly releaseCounts = new ReleaseCounts();
   readonly #devices = new Map<string, Device>();
   readonly #releaseTallies = new Map<string, Tally>();
-  readonly #available = new Map<string, number>();
   readonly #notable = new Map(Object.keys(NOTABLE).map((kind) => [kind as Notable, new Set<Device>()]));
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
@@ -79,9 +77,8 @@ export class FleetView {
     return this.#releaseTallies.get(name) ?? new Tally();
   }
 
-  /** How many of a release's pending targets could start now: they are online and not on hold. */
   availableTo(release: string): number {
-    return this.#available.get(release) ?? 0;
+    return this.counts.availableTo(release);
   }
 
   /** Sorted by name. */
@@ -108,9 +105,6 @@ export class FleetView {
     }
     const state = targetState(status);
     if (status.desiredRelease === undefined || state === undefined || state === "ineligible") return;
-    if (state === "pending" && status.liveness === "Online" && status.desiredReason !== "OnHold") {
-      addCount(this.#available, status.desiredRelease, by);
-    }
     const tally = this.releaseTally(status.desiredRelease);
     this.#releaseTallies.set(status.desiredRelease, tally);
     tally.add(name, device, releaseOutcome(status, state), by);

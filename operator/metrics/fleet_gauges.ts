@@ -64,10 +64,12 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       each((release) => {
         const { pending, rolledBack, targets: _, ...others } = counts.countsOf(release);
         const silent = fleetCounts.pendingSilentOf(release);
+        const available = fleetCounts.availableTo(release);
         return byState({ release }, {
           ...others,
           rolled_back: rolledBack,
-          pending: pending - silent,
+          pending: available,
+          pending_held: pending - silent - available,
           pending_silent: silent,
         });
       }),

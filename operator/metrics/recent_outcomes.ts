@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { Device } from "../../contracts/device_resource.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../contracts/limits.ts";
 import { releaseOutcome } from "../../fleet/history/rollouts.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
@@ -46,11 +46,12 @@ export class RecentOutcomes {
 
   /** `before` must be what was last counted for this device. */
   replace(before: Device | null, after: Device | null): void {
-    if (before?.status !== undefined) this.#count(before.status, -1);
-    if (after?.status !== undefined) this.#count(after.status, 1);
+    if (before !== null) this.#count(before, -1);
+    if (after !== null) this.#count(after, 1);
   }
 
-  #count(status: DeviceStatus, by: 1 | -1): void {
+  #count({ spec, status }: Device, by: 1 | -1): void {
+    if (status === undefined || spec.retired !== undefined) return;
     const { desiredRelease = "", quarantined, upgrade } = status;
     if (quarantined && upgrade) this.quarantined.add(upgrade.releaseName ?? "", Date.parse(upgrade.updatedAt), by);
     const state = targetState(status);

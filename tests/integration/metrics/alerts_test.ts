@@ -194,13 +194,17 @@ Deno.test("every alert has a fleet that fires it", () => {
   assertEquals([...tested].sort(), [...RULES.keys()].sort());
 });
 
-testWith("promtool", "a healthy fleet fires nothing, and its metrics pass promtool's lint", async (promtool) => {
+testWith("promtool", "a healthy fleet with a held device fires nothing, and passes the lint", async (promtool) => {
   await using fleet = await ScrapedFleet.open();
   await fleet.addDevices(3);
+  const hold = { reason: "trade fair", until: new Date(Date.now() + DAY_MS).toISOString() };
+  await fleet.world.store.create("Device", { name: "held", labels: {}, spec: { groups: ["edge"], hold } });
+  fleet.world.device("held", { heartbeatMs: DAY_MS });
   await fleet.world.release("stable");
   await addSchedule(fleet, { tickInMs: DAY_MS / 2, ageMs: 0 });
   await fleet.startOperator();
   await fleet.world.untilRelease("stable", { current: 3 });
+  await fleet.until({ 'release_devices{release="stable",state="pending_held"}': 1 });
   await assertFiring(promtool, Date.now(), await fleet.scrapeEachMinute(61), []);
   await runTool(promtool, ["check", "metrics"], await fleet.scrape());
 });
