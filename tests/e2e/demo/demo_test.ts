@@ -104,7 +104,7 @@ Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, u
     }).output();
     return new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
   };
-  const [deleting] = /fleetctl delete release [^ ]+/.exec(demo.output) ?? [""];
+  const [deleting] = /(?<=^ {2})fleetctl delete release [^ ]+/m.exec(demo.output) ?? [""];
   const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];
   assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent-2-0 +UpToDate/);
   assertStringIncludes(await inOtherTerminal(status), "2.0.0");
