@@ -93,13 +93,13 @@ export class FleetCounts {
     return [...this.#sites].map(([name, site]) => siteCounts(name, site)).sort(bySite);
   }
 
-  /** Sorted by name. */
+  /** In no particular order. */
   silentSites(): SilentSite[] {
     return Array.from(this.#mostlySilent, ([name, site]) => {
       if (site.verdict !== undefined) return site.verdict;
       const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS);
       return site.verdict = together && isMost(together.count, site) ? { together, ...siteCounts(name, site) } : null;
-    }).filter((site) => site !== null).sort(bySite);
+    }).filter((site) => site !== null);
   }
 
   /** The most devices that fell silent within {@link FLEET_SILENT_WINDOW_MS} during this period, and still are. */
@@ -144,6 +144,6 @@ function siteCounts(site: string, { devices, failed, silences }: Site): SiteCoun
   return { site, devices, silent: silences.size, failed };
 }
 
-function bySite(a: SiteCounts, b: SiteCounts): number {
+export function bySite(a: SiteCounts, b: SiteCounts): number {
   return a.site < b.site ? -1 : 1;
 }

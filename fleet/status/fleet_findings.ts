@@ -21,7 +21,7 @@ import { age, byteSize, counted, joined } from "../display/format.ts";
 import { KINDS } from "../kinds/registry.ts";
 import { runDeadlineMs, someNames } from "../tasks/run_state.ts";
 import { conditionOf, type Finding, instantOf } from "./finding.ts";
-import { SITE_LABEL } from "./fleet_counts.ts";
+import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
@@ -78,6 +78,7 @@ export function urgentSilence(counts: FleetView["counts"], nowMs: number) {
 
 function* silence({ counts }: FleetView, nowMs: number): Iterable<Finding> {
   const { burst, recent, scattered, sites } = urgentSilence(counts, nowMs);
+  for (const list of [sites, recent]) list.sort(bySite);
   const next = "Each device catches up by itself when it reconnects";
   const isCentral = burst !== undefined && scattered >= URGENT_DEVICES_MIN &&
     100 * scattered > FLEET_SILENT_PERCENT * counts.devices;

@@ -60,21 +60,23 @@ export class Timeline {
 
   /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
-    const within: number[] = [];
-    this.#bySecond.forEach((_, second) => {
-      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) within.push(second);
+    // Every scrape comes here. Packed into one number each, the entries sort natively and need no lookups.
+    const base = this.#size + 1;
+    const packed = new Float64Array(this.#bySecond.size);
+    let length = 0;
+    this.#bySecond.forEach((count, second) => {
+      if (second * 1_000 >= fromMs && second * 1_000 <= toMs) packed[length++] = second * base + count;
     });
-    // Every scrape comes here, and a typed array sorts several times faster.
-    const seconds = new Float64Array(within).sort();
-    const countAt = (second = NaN) => this.#bySecond.get(second) ?? 0;
+    packed.subarray(0, length).sort();
+    const secondAt = (index: number) => Math.floor((packed[index] ?? 0) / base);
+    const countAt = (index: number) => (packed[index] ?? 0) - secondAt(index) * base;
     let largest: Burst | undefined;
-    let count = 0;
-    let start = 0;
-    for (const last of seconds) {
-      count += countAt(last);
-      while ((last - (seconds[start] ?? last)) * 1_000 > windowMs) count -= countAt(seconds[start++]);
+    let [start, count] = [0, 0];
+    for (let end = 0; end < length; end++) {
+      count += countAt(end);
+      while ((secondAt(end) - secondAt(start)) * 1_000 > windowMs) count -= countAt(start++);
       if (count > (largest?.count ?? 0)) {
-        largest = { count, firstMs: (seconds[start] ?? last) * 1_000, lastMs: last * 1_000 };
+        largest = { count, firstMs: secondAt(start) * 1_000, lastMs: secondAt(end) * 1_000 };
       }
     }
     return largest;
