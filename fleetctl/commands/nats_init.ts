@@ -71,7 +71,7 @@ async function copySiteCertificate(
   if (tlsCert === undefined && tlsKey === undefined) return;
   if (tlsCert === undefined || tlsKey === undefined) throw usage("--tls-cert and --tls-key must be used together");
   const site = { cert: await read(tlsCert), key: await read(tlsKey) };
-  const problem = certificateProblem(site, plan.host, Date.now());
+  const problem = await certificateProblem(site, plan.host, Date.now());
   if (problem !== null) throw usage(`--tls-cert: ${problem}`);
   folder.write(SITE_TLS.key, site.key);
   folder.write(SITE_TLS.cert, site.cert);

@@ -4,10 +4,12 @@
  *
  * @module
  */
-import { createPrivateKey, createPublicKey, generateKeyPairSync, X509Certificate } from "node:crypto";
+import { Buffer } from "node:buffer";
+import { createPublicKey, generateKeyPairSync } from "node:crypto";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
 import { AUTHORITY_VALID_DAYS, CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../contracts/limits.ts";
+import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
@@ -16,6 +18,18 @@ const AUTHORITY_NAME = "CN=Harmony Fleet NATS CA";
 export interface CertifiedKey {
   readonly cert: string;
   readonly key: string;
+}
+
+/** Loaded on demand, so that other commands start faster. */
+async function library() {
+  await import("reflect-metadata");
+  return await import("@peculiar/x509");
+}
+
+function publicKey(privateKey: string) {
+  // `openssl ecparam` puts another block first, which the runtime does not skip.
+  const [pem = privateKey] = /-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]+-----END [A-Z ]+-----/.exec(privateKey) ?? [];
+  return new Uint8Array(createPublicKey(pem).export({ type: "spki", format: "der" }));
 }
 
 export function newKey(): string {
@@ -28,10 +42,7 @@ export async function certify(
   nowMs: number,
   server?: { readonly host: string; readonly key: string },
 ): Promise<string> {
-  // Loaded here, so that other commands start faster.
-  await import("reflect-metadata");
-  const x509 = await import("@peculiar/x509");
-  const publicKey = (key: string) => new Uint8Array(createPublicKey(key).export({ type: "spki", format: "der" }));
+  const x509 = await library();
   const pkcs8 = x509.PemConverter.decodeFirst(authorityKey);
   const certificate = await x509.X509CertificateGenerator.create({
     issuer: AUTHORITY_NAME,
@@ -60,19 +71,41 @@ export async function certify(
 }
 
 /** Why a server cannot use a certificate for these hosts at that time; null if it can. */
-export function certificateProblem({ cert, key }: CertifiedKey, hosts: readonly string[], atMs: number): string | null {
+export async function certificateProblem(
+  { cert, key }: CertifiedKey,
+  hosts: readonly string[],
+  atMs: number,
+): Promise<string | null> {
+  const x509 = await library();
   try {
-    const certificate = new X509Certificate(cert);
-    if (!certificate.checkPrivateKey(createPrivateKey(key))) return "it does not match the key";
-    if (Date.parse(certificate.validTo) < atMs) return `it expired on ${certificate.validTo}`;
-    const missing = hosts.find((host) => !(isIP(host) ? certificate.checkIP(host) : certificate.checkHost(host)));
+    const certificate = new x509.X509Certificate(certificatesIn(cert)[0] ?? "");
+    if (!Buffer.from(certificate.publicKey.rawData).equals(publicKey(key))) return "it does not match the key";
+    if (certificate.notAfter.getTime() < atMs) return `it expired at ${certificate.notAfter.toISOString()}`;
+    const names = certificate.getExtension(x509.SubjectAlternativeNameExtension)?.names.items ?? [];
+    const missing = hosts.find((host) => !names.some((name) => covers(name, host)));
     return missing === undefined ? null : `it is not valid for ${missing}`;
   } catch (error) {
     return `expected a certificate and an unencrypted key in PEM format (${errorText(error)})`;
   }
 }
 
-export function needsRenewal(server: CertifiedKey, host: string, authorityKey: string, nowMs: number): boolean {
-  return certificateProblem(server, [host], nowMs + CERTIFICATE_RENEW_DAYS * DAY_MS) !== null ||
-    !new X509Certificate(server.cert).verify(createPublicKey(authorityKey));
+function covers({ type, value }: { readonly type: string; readonly value: string }, host: string): boolean {
+  if (isIP(host) === 0) return type === "dns" && [host, host.replace(/^[^.]+/, "*")].includes(value.toLowerCase());
+  // An IPv6 address has many spellings.
+  const canonical = (address: string) => URL.parse(`http://[${address}]`)?.host ?? address;
+  return type === "ip" && canonical(value) === canonical(host);
+}
+
+export async function needsRenewal(
+  server: CertifiedKey,
+  host: string,
+  authorityCert: string,
+  nowMs: number,
+): Promise<boolean> {
+  if (await certificateProblem(server, [host], nowMs + CERTIFICATE_RENEW_DAYS * DAY_MS) !== null) return true;
+  const { X509Certificate } = await library();
+  return !await new X509Certificate(server.cert).verify({
+    publicKey: new X509Certificate(authorityCert),
+    signatureOnly: true,
+  });
 }

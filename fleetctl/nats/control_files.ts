@@ -94,16 +94,16 @@ async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Pro
   const issue = (keyFile: string, server?: { host: string; key: string }) =>
     certify(caKey, nowMs, server).catch((error) => Promise.reject(folder.unusable(keyFile, error)));
   const caCert = folder.read("ca/cert.pem") ?? folder.write("ca/cert.pem", await issue("ca/key.pem"));
-  const caProblem = certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
+  const caProblem = await certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
   if (caProblem !== null) throw folder.unusable("ca/cert.pem", caProblem);
   const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
-  const siteProblem = site.cert || site.key ? certificateProblem(site, plan.host, nowMs) : null;
+  const siteProblem = site.cert || site.key ? await certificateProblem(site, plan.host, nowMs) : null;
   if (siteProblem !== null) throw folder.unusable(SITE_TLS.cert, siteProblem);
   for (const [index, host] of plan.host.entries()) {
     const file = (base: string) => `${serverName(index)}/${base}`;
     const key = `${folder.secret(file("node-key.pem"), newKey)}\n`;
     let cert = folder.read(file("node-cert.pem")) ?? "";
-    if (needsRenewal({ cert, key }, host, caKey, nowMs)) cert = await issue(file("node-key.pem"), { host, key });
+    if (await needsRenewal({ cert, key }, host, caCert, nowMs)) cert = await issue(file("node-key.pem"), { host, key });
     folder.write(file("node-cert.pem"), cert);
     folder.write(file("node-ca.pem"), caCert);
     folder.write(file("key.pem"), site.key || key);

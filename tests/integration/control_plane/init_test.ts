@@ -15,7 +15,7 @@ Deno.test("nats init changes only what its options or a deleted secret require",
   const init = async (options = "") => (await succeeds(`nats init --dir ${dir} ${options}`)).replaceAll(`${dir}/`, "");
   assertStringIncludes(await init("--host ::1 --dry-run"), "would write nats-1/nats.conf");
   assertEquals([...Deno.readDirSync(temp.dir)], []);
-  await init("--host ::1 --admin one --admin two");
+  await init("--host 0:0::1 --admin one --admin two");
   assertEquals(await init(), "");
   assertStringIncludes(await init("--host nats.example"), "nats-1/cert.pem");
   assertEquals(await init(), "");
@@ -75,12 +75,14 @@ Deno.test("a server holds the largest fleet's buckets, and can show the site's o
     }
     return `nats init --dir ${dir} --tls-cert ${dir}/my.cert --tls-key ${dir}/my.key --tls-ca ${dir}/my.ca`;
   };
-  const other = await authority.issue({ names: ["other.example"] });
+  const other = await authority.issue({ names: ["*.fleet.example"] });
+  await succeeds(`${initWith(other)} --host nats.fleet.example --dry-run`);
   await fails(initWith(other), 2, "not valid for 127.0.0.1");
   await fails(initWith({ ...good, key: other.key }), 2, "does not match the key");
   await fails(initWith(await authority.issueExpired()), 2, "expired");
   await fails(initWith({ ...good, cert: "text" }), 2, "PEM");
-  await succeeds(initWith(good));
+  const parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
+  await succeeds(initWith({ ...good, key: `\ufeff${parameters}${good.key}`.replaceAll("\n", "\r\n") }));
   assertEquals(await succeeds(`nats init --dir ${dir}`), "");
   await plane.server.restart();
   await succeeds(`nats check --dir ${dir}`);
