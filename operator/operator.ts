@@ -40,6 +40,8 @@ export interface OperatorOptions
   readonly bounds: LivenessBounds;
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
+  /** Given when the store needs it too. The operator keeps it measured. */
+  readonly time?: BrokerTime;
   readonly clock?: Clock;
   /** How long work may block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic. */
   readonly sliceMs?: number;
@@ -63,7 +65,7 @@ export class Operator {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
     const { log, sliceMs = PACING.sliceMs } = shared;
     const binder = new BucketBinder(bus);
-    const time = new BrokerTime(bus, clock);
+    const time = options.time ?? new BrokerTime(bus, clock);
     this.#durations = new Durations(time, clock);
     const context: OperatorContext = this.#context = {
       ...shared,

@@ -17,6 +17,7 @@ import { BucketGroupSource, deviceSpecGroups } from "./devices/group_source.ts";
 import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
+import { BrokerTime } from "./runtime/connection_keeper.ts";
 import { observing } from "./runtime/observe.ts";
 import { untilHeld, waitOutHold } from "./runtime/restore_hold.ts";
 import { PACING } from "./runtime/work_queue.ts";
@@ -109,11 +110,14 @@ async function serve(
     await untilDone("create the buckets", ensure, log, signal);
   }
   monitor.bus = bus;
-  const store = await untilDone("open the resource store", () => openOperatorStore(bus, options), log, signal);
+  // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
+  const time = new BrokerTime(bus);
+  const store = await untilDone("open the resource store", () => openOperatorStore(bus, time, options), log, signal);
   using _store = { [Symbol.dispose]: () => store.close?.() };
   const operator = new Operator({
     ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
     buckets,
+    time,
     groups: groups.source === "bucket" ? new BucketGroupSource({ bus, fleetSize, log }) : deviceSpecGroups,
     bounds,
     statusWriteIntervalMs: bounds.statusWriteIntervalMs,
@@ -132,9 +136,10 @@ async function serve(
   log.info("operator stopped");
 }
 
-function openOperatorStore(bus: Bus, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {
+function openOperatorStore(bus: Bus, time: BrokerTime, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {
   return openStore({
     bus,
+    nowMs: () => time.nowMs(),
     cluster,
     role: observe === undefined ? "operator" : "observer",
     clusterOptions: {
