@@ -30,7 +30,8 @@ Deno.test("normalBootId() gives the kernel's form of what systemd or the kernel 
 Deno.test("a restarted agent keeps reporting a hold until its updater says that it has ended", async () => {
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.deviceInfo);
   const { deviceId, updater } = info;
-  const options = { deviceId, facts: { ...info, version: "1.0.0" }, runsContainers: false, bucket, clock, rereadMs: 1 };
+  const facts = { ...info, version: "1.0.0", form: "script", arch: "x86_64" } as const;
+  const options = { deviceId, facts, runsContainers: false, bucket, clock, rereadMs: 1 };
   const hold = { reason: "disk", until: info.updatedAt };
   for (const [state, expected] of [[{ updater, hold }, hold], [{}, hold], [{ updater }, undefined]] as const) {
     await new DeviceInfoPublisher(options).publish({ step: "ready", ...state });
