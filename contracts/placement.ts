@@ -7,7 +7,7 @@
 import { type Decoded, decodeError, type Decoder, list, object, optional, refined } from "./codec.ts";
 import { groupName, labels } from "./formats.ts";
 import { GROUPS_MAX } from "./limits.ts";
-import { described, schemaOf, withRules, withSchema } from "./schema.ts";
+import { described, schemaOf, setSchema, withRules, withSchema } from "./schema.ts";
 
 const anything: Decoder<unknown> = (value) => value;
 
@@ -37,12 +37,15 @@ const distinctGroups = refined(list(groupName, GROUPS_MAX, 1), (names, path) => 
   if (new Set(names).size !== names.length) throw decodeError(path, "names a group twice");
   return names;
 });
-/** Decodes `allowedGroups`, which requires at least one group. */
-export const allowedGroups: Decoder<string[]> = withRules(
+const describedGroups = withRules(
   described("Only devices in at least one of these groups are targeted.", distinctGroups),
   // Not a Kubernetes set: server-side apply would merge two writers' groups, and authorize both.
   { rule: "self.all(a, self.exists_one(b, a == b))", message: "must not name a group twice" },
 );
+/** Decodes `allowedGroups`, which requires at least one group. */
+export const allowedGroups: Decoder<string[]> = (value: unknown, path: string): string[] =>
+  describedGroups(value, path);
+setSchema(allowedGroups, schemaOf(describedGroups));
 
 /** The placement fields of a release, deployment or run. */
 export interface PlacementRule {

@@ -61,6 +61,11 @@ export function withSchema<D extends AnyDecoder>(keywords: Schema, decoder: D): 
   return Object.assign(decoder.bind(undefined), decoder, { [SCHEMA]: { ...schemaOf(decoder), ...keywords } });
 }
 
+/** Sets the schema in place, for a decoder that `mod.ts` must keep exporting as a declared function. */
+export function setSchema(decoder: AnyDecoder, schema: Schema): void {
+  Object.assign(decoder, { [SCHEMA]: schema });
+}
+
 /** Documents a field for users, in whole sentences. Every field of a resource needs it. */
 export function described<D extends AnyDecoder>(description: string, decoder: D, keywords: Schema = {}): D {
   return withSchema({ description, ...keywords }, decoder);
