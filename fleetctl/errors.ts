@@ -38,7 +38,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.usage, "invalid command line or configuration"],
   [EXIT.notFound, "resource not found"],
   [EXIT.conflict, "conflict with a concurrent change, or with an existing name, version or tag"],
-  [EXIT.unreachable, "NATS or a registry is unreachable, or the fleet's buckets do not exist yet"],
+  [EXIT.unreachable, "NATS, Kubernetes or a registry is unreachable, or the fleet's buckets do not exist yet"],
   [EXIT.refused, "login refused or permission denied"],
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
   [EXIT.artifactRefused, "a device would reject the artifact"],
