@@ -67,11 +67,15 @@ export const sha256Hex: Decoder<string> = text({
   pattern: /^[0-9a-f]{64}$/,
 });
 
+/** Valid in any month. It spares nearly every timestamp the costly round trip through `Date`. */
+const PLAINLY_VALID = /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|1\d|2[0-8])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d/;
+
 const instantText = text({
   what: "a UTC time such as 2026-01-31T12:00:00.000Z",
   maxChars: 24,
   pattern: /^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$/,
   check: (value) => {
+    if (PLAINLY_VALID.test(value)) return undefined;
     const time = new Date(value);
     // The runtime accepts 30 February and 24:00, and rolls them over to another day.
     return Number.isNaN(time.getTime()) || time.toISOString() !== value ? "is not a valid date and time" : undefined;

@@ -7,6 +7,8 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
+import { nextTick } from "node:process";
 import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
@@ -127,7 +129,9 @@ export class BusTransport implements Transport {
       while (this.#outbound.length > 0 && this.#conn !== undefined && !this.#done) {
         const frames = this.#outbound;
         this.#outbound = [];
-        for (const frame of frames) await this.#writeAll(this.#conn, frame);
+        await this.#writeAll(this.#conn, Buffer.concat(frames));
+        // One read answers many requests. Let all their callers run, so that their next requests share a system call.
+        await new Promise((resolve) => nextTick(resolve));
       }
     } catch {
       // The read loop sees the same failure and closes the connection.

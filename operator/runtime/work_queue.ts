@@ -35,6 +35,9 @@ export interface WorkQueueOptions {
   readonly random?: () => number;
 }
 
+/** Without a reason, every wake-up would build an exception and its stack trace. */
+const WOKEN = "woken";
+
 /** Keys that wait for a handler. */
 export class WorkQueue {
   readonly #options: WorkQueueOptions;
@@ -70,7 +73,7 @@ export class WorkQueue {
     if (this.#running.has(key)) this.#again.add(key);
     else if (!this.#waiting.has(key)) {
       this.#waiting.add(key);
-      this.#wake?.abort();
+      this.#wake?.abort(WOKEN);
     }
   }
 
@@ -79,7 +82,7 @@ export class WorkQueue {
     const dueMs = this.#clock.monotonicMs() + Math.max(0, delayMs);
     this.#delayed.add(key, dueMs);
     // Events arrive in bursts, so wake the loop only if it would oversleep.
-    if (dueMs < this.#waitsUntilMs) this.#wake?.abort();
+    if (dueMs < this.#waitsUntilMs) this.#wake?.abort(WOKEN);
   }
 
   /** Starts no more handlers until {@link resume}. Keys are still accepted. */
@@ -89,13 +92,13 @@ export class WorkQueue {
 
   resume(): void {
     this.#paused = false;
-    this.#wake?.abort();
+    this.#wake?.abort(WOKEN);
   }
 
   /** Handles keys until the signal aborts, then waits for running handlers. */
   async run(signal: AbortSignal): Promise<void> {
     // One listener for all waits: a signal derived for each of them would pile up on one that lives for weeks.
-    using _ = onAbort(signal, () => this.#wake?.abort());
+    using _ = onAbort(signal, () => this.#wake?.abort(WOKEN));
     const slice = new EventLoopSlice(this.#options.sliceMs);
     while (!signal.aborted) {
       this.#takeDue();
@@ -141,7 +144,7 @@ export class WorkQueue {
     } finally {
       this.#running.delete(key);
       if (this.#again.delete(key)) this.#waiting.add(key);
-      this.#wake?.abort();
+      this.#wake?.abort(WOKEN);
     }
   }
 
