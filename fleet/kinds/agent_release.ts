@@ -135,8 +135,8 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   if (status === undefined) return "New";
   const condition = (type: string) => status.conditions?.find((known) => known.type === type);
   if (condition("Accepted")?.status === "False") return "NotAccepted";
-  if (condition("Conflict")?.status === "True") return "Conflict";
   if (condition("Ready")?.reason === "Placing") return "Waiting";
+  if (condition("Conflict")?.status === "True") return "Conflict";
   if (status.targets === 0) return "NoTargets";
   if (status.current === status.targets) return "Complete";
   if (spec.paused) return "Paused";
@@ -151,6 +151,11 @@ export function releaseProgress(release: AgentRelease): "done" | "blocked" | "un
   if (isOutdated(release)) return "unfinished";
   const state = releaseState(release);
   if (state === "Complete") return "done";
+  // A tie that was just resolved is still counted on the devices that the operator has not reached.
+  const isProgressing = release.status?.conditions?.some(({ type, status }) =>
+    type === "Progressing" && status === "True"
+  );
+  if (state === "Conflict" && isProgressing) return "unfinished";
   return state === "Canaries" || state === "Upgrading" || state === "Waiting" ? "unfinished" : "blocked";
 }
 

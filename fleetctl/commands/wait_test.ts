@@ -3,6 +3,7 @@ import type { Condition } from "../../contracts/resource.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
 import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
+import { endedStatus, runSpec } from "../../tests/fakes/task_samples.ts";
 import { waitUntil } from "../../tests/nats/wait_until.ts";
 import { EXIT } from "../errors.ts";
 
@@ -75,6 +76,16 @@ Deno.test("wait returns when a later change meets the goal, or deletes the resou
     EXIT.notFound,
     "",
   ]);
+});
+
+Deno.test("wait gives up on a task that has failed, unless that is the goal", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.store.create("TaskRun", { name: "t", labels: {}, spec: runSpec() });
+  await fleet.store.replaceStatus("TaskRun", "t", { ...endedStatus(0), phase: "Failed", reason: "CanaryFailed" }, "1");
+  const { code, out } = await runLine(fleet, "wait task/t --for condition=Complete");
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(out, "CanaryFailed");
+  assertEquals((await runLine(fleet, "wait task/t --for jsonpath={.status.phase}=Failed")).code, EXIT.ok);
 });
 
 Deno.test("wait says what it timed out on", async () => {

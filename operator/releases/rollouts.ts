@@ -135,7 +135,7 @@ export class Rollouts {
       this.#facts(release, new Map(), isDeciding ? fleet.rollouts.canaries : undefined),
     );
     if (sameJson(guess, stored)) return guess;
-    const canaries = isDeciding ? await this.#possibleCanaries(release) : undefined;
+    const canaries = isDeciding ? await this.#possibleCanaries(release, record) : undefined;
     const leaving = new Set(record.inFlight).difference(new Set(guess.inFlight));
     const fresh = await this.#readViews(
       new Set([...canaries ?? [], ...record.members.map(({ id }) => id), ...leaving]),
@@ -173,9 +173,11 @@ export class Rollouts {
   }
 
   /** Includes a device that was labeled just before the release was applied, which the watch may not have reported. */
-  async #possibleCanaries({ metadata }: AgentRelease): Promise<ReadonlySet<string>> {
+  async #possibleCanaries({ metadata }: AgentRelease, { hold }: RolloutRecord): Promise<ReadonlySet<string>> {
     const { fleet, store } = this.#context;
     const ids = new Set(fleet.rollouts.canaries);
+    // On Kubernetes this lists the fleet, so a rollout that is already held waits for the watch instead.
+    if (hold !== undefined) return ids;
     await store.changes("Device", { since: fleet.watchedVersion, notOlderThan: metadata.resourceVersion }, (event) => {
       if (event.kind !== "put") return;
       const { name, labels = {} } = event.resource.metadata;
