@@ -49,6 +49,10 @@ export function predatesRollouts({ metadata, status }: AgentRelease): boolean {
 export function currentRollout(release: AgentRelease, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
   if (stored !== undefined && isRolloutOf(release, stored)) return stored;
   const { metadata, spec, status } = release;
+  // A release that was imported into another store has a new UID, but its status still names this rollout.
+  if (stored?.identity === rolloutIdentity(spec) && stored.startedAt === status?.rollout?.startedAt) {
+    return { ...stored, releaseUid: metadata.uid };
+  }
   const earlier = stored?.releaseUid === resourceIdentity(metadata).uid ? stored : undefined;
   const fresh: RolloutRecord = {
     schema: ROLLOUT_SCHEMA,

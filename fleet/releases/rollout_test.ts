@@ -10,7 +10,7 @@ import {
 } from "../../contracts/limits.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../tests/assert/strict_decoder.ts";
-import { sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
+import { sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
 import { digest, release } from "../../tests/fakes/operator_samples.ts";
 import type { DeviceView } from "./canaries.ts";
 import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
@@ -64,6 +64,14 @@ Deno.test("from 100 to 100,000 devices only a count changes in the status, and t
     attempted: Array(ROLLOUT_IDENTITIES_MAX).fill(digest("a")),
   };
   assert(JSON.stringify(rolloutRecord(full, "")).length < 0.9 * ROLLOUT_MAX_BYTES);
+});
+
+Deno.test("an imported release keeps its rollout, and a recreated one starts over", () => {
+  const record = soaking(2);
+  const recreated = { ...RELEASE, metadata: { ...RELEASE.metadata, uid: crypto.randomUUID() } };
+  const imported = { ...recreated, status: sampleReleaseStatus({ rollout: rolloutSummary(record) }) };
+  assertEquals(currentRollout(imported, record, 1), { ...record, releaseUid: imported.metadata.uid });
+  assertEquals(currentRollout(recreated, record, 1).rule, "Undecided");
 });
 
 Deno.test("soakSeconds and maxInFlight have limits", () => {

@@ -230,6 +230,10 @@ export class FleetCache {
     return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
   }
 
+  deviceVersions(): Iterable<readonly [id: string, resourceVersion: string | undefined]> {
+    return this.#devices.values().map(({ id, device }) => [id, device?.metadata.resourceVersion] as const);
+  }
+
   /** Includes unreadable releases. */
   releaseNames(): Set<string> {
     return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);

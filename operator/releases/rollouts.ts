@@ -178,7 +178,8 @@ export class Rollouts {
     const ids = new Set(fleet.rollouts.canaries);
     // On Kubernetes this lists the fleet, so a rollout that is already held waits for the watch instead.
     if (hold !== undefined) return ids;
-    await store.changes("Device", { since: fleet.watchedVersion, notOlderThan: metadata.resourceVersion }, (event) => {
+    const span = { since: fleet.watchedVersion, notOlderThan: metadata.resourceVersion };
+    await store.changes("Device", { ...span, cachedVersions: () => fleet.deviceVersions() }, (event) => {
       if (event.kind !== "put") return;
       const { name, labels = {} } = event.resource.metadata;
       if (isCanary({ labels })) ids.add(name);

@@ -108,8 +108,7 @@ async function selectedDevices(
   if (targetSelector.matchExpressions !== undefined) return selected;
   const since = fleet.watchedVersion;
   const changed = new Map<string, Pick<DeviceRecord, "device" | "deviceProblem">>();
-  const cachedVersions = () =>
-    Iterator.from(fleet.deviceIds).map((id) => [id, fleet.device(id)?.device?.metadata.resourceVersion] as const);
+  const cachedVersions = () => fleet.deviceVersions();
   await store.changes("Device", { since, notOlderThan: resourceVersion, cachedVersions }, (event) => {
     if (event.kind === "put") {
       changed.set(event.resource.metadata.name, { device: event.resource, deviceProblem: null });

@@ -64,6 +64,24 @@ test("the manifest and commands of docs/kubernetes.md upgrade a first device", a
   assertEquals(system.executed.length, 1);
 });
 
+test("a failed canary holds a release until kubectl acknowledges the hold", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { world } = fleet;
+  await fleet.operator();
+  world.device("c1", { outcome: () => "rolled-back" });
+  const other = world.device("d1");
+  await world.groups("c1", ["edge"], { canary: "true" });
+  await world.groups("d1", ["edge"]);
+  await fleet.kubectl("apply -f -", manifest("AgentRelease", "stable", { ...RELEASE, maxInFlight: 1 }));
+  await fleet.kubectl("wait --for=condition=Held agentrelease/stable --timeout=120s");
+  const { code, out } = await fleet.tryFleetctl("$K wait release/stable --for condition=Ready --timeout 2m");
+  assertEquals([code, other.seen], [EXIT.blocked, []]);
+  assertStringIncludes(out, "canary c1 rolled back");
+  const acknowledgedHold = await fleet.kubectl("get agentrelease/stable -o jsonpath={.status.rollout.hold.id}");
+  await fleet.kubectl(`patch agentrelease/stable --type merge -p ${JSON.stringify({ spec: { acknowledgedHold } })}`);
+  await fleet.fleetctl("$K wait device/d1 --for jsonpath={.status.agentVersion}=1.1.0 --timeout 2m");
+});
+
 test("kubectl label, edit and delete take effect, and server-side apply never meets the operator", async (server) => {
   await using fleet = await clusterFleet(server);
   const { world } = fleet;
