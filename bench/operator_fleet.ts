@@ -197,6 +197,8 @@ export class OperatorFleet {
     for (let id = this.#again.pop(); id !== undefined; id = this.#again.pop()) await this.#devices.reconcile(id);
     for (const name of this.#releasesAgain) await this.#releases.reconcile(name);
     this.#releasesAgain.clear();
+    // A new rollout record enqueues its devices.
+    if (this.#again.length > 0) await this.#settle();
   }
 
   /** The devices take turns, so that caches do not flatter a large fleet. */

@@ -52,6 +52,18 @@ test("an agent that dies after ten minutes holds the release, even if no operato
   await world.until("AllCurrent");
 });
 
+test("an operator that has not yet heard of a canary's restart does not open the gate", async (world) => {
+  const canary = await world.add("c1");
+  await world.add("d1");
+  await world.operator({ lagMs: (bucket) => bucket === BUCKETS.deviceInfo ? 20_000 : 0 });
+  await world.run(25);
+  await world.apply({ soakSeconds: 40 });
+  await world.run(35);
+  canary.restart();
+  await world.until("CanaryRestarted");
+  assertEquals(world.reached, ["c1"]);
+});
+
 test("membership is frozen: labels change nothing, and a canary that leaves holds the release", async (world) => {
   await world.add("c1");
   await world.add("d1");
