@@ -2,6 +2,9 @@
  * Everything other tools need to talk to a Harmony fleet: the wire documents and their strict decoders, limits, bucket
  * keys and subjects, and the parts of the library that depend only on the runtime. Nothing here imports a package.
  *
+ * Most of it can also be imported by subject: `/contracts`, `/digest`, `/durable`, `/journal` and `/systemd`. It runs on
+ * Deno and on Node 22 or newer, except where a description starts with "Deno only".
+ *
  * `docs/wire.md` describes the same documents for other languages.
  *
  * @example Decode an attempt, and see why an invalid one is rejected
@@ -29,85 +32,11 @@
  * @module
  */
 
-export {
-  type AgentRelease,
-  type AgentReleaseSpec,
-  agentReleaseSpec,
-  type AgentReleaseStatus,
-  agentReleaseStatus,
-  candidateIdentity,
-  type CandidateIdentityInput,
-  matchArtifact,
-  type ReleaseArtifact,
-  releaseArtifact,
-  releaseIdentity,
-  type ReleaseIdentityInput,
-  releaseSpecShape,
-} from "./contracts/agent_release.ts";
-export * from "./contracts/agent_upgrade.ts";
-export * from "./contracts/buckets.ts";
-export * from "./contracts/canonical_json.ts";
-export * from "./contracts/codec.ts";
-export * from "./contracts/decode_problems.ts";
-export * from "./contracts/fleet_deployment.ts";
-export * from "./contracts/device.ts";
-export * from "./contracts/subjects.ts";
-export * from "./contracts/device_resource.ts";
-export * from "./contracts/digest.ts";
-export * from "./contracts/errors.ts";
-export {
-  absolutePath,
-  type Architecture,
-  architecture,
-  ARCHITECTURES,
-  BINARY_FORMS,
-  type BinaryForm,
-  binaryForm,
-  bounded,
-  detail,
-  deviceId,
-  groupName,
-  groups,
-  instant,
-  labels,
-  reason,
-  resourceName,
-  // Renamed because the hash function is also called sha256Hex.
-  sha256Hex as sha256Text,
-  shortText,
-  uuid,
-  version,
-} from "./contracts/formats.ts";
-export * from "./contracts/hold.ts";
-export * from "./contracts/limits.ts";
-export * from "./contracts/managed_paths.ts";
-export * from "./contracts/oci_artifact.ts";
-export * from "./contracts/oci_reference.ts";
-export * from "./contracts/placement.ts";
-export * from "./contracts/podman_workload.ts";
-export * from "./contracts/readiness.ts";
-export * from "./contracts/resource.ts";
-export * from "./contracts/system_upgrade.ts";
-export * from "./contracts/task_run.ts";
-export * from "./contracts/task_schedule.ts";
-export * from "./contracts/updater_protocol.ts";
-export { workloadProblems } from "./contracts/workload_rules.ts";
-
+export * from "./lib/public/contracts.ts";
+export * from "./lib/public/digest.ts";
+export * from "./lib/public/durable.ts";
+export * from "./lib/public/journal.ts";
+export * from "./lib/public/systemd.ts";
 export * from "./lib/deadline.ts";
-export * from "./lib/durable/file_system.ts";
-export { makeDirectoryDurably } from "./lib/durable/fsync.ts";
-export * from "./lib/durable/journal_codec.ts";
-export * from "./lib/durable/os_file_system.ts";
-export * from "./lib/durable/process_lock.ts";
-export {
-  replaceFile,
-  type ReplaceFileOptions,
-  replaceFileWith,
-  selectLink,
-  type TempSuffix,
-} from "./lib/durable/replace_file.ts";
 export * from "./lib/log.ts";
-export * from "./lib/sha256_stream.ts";
-export { decodeNotification, encodeNotification, type Notification } from "./lib/systemd/notification.ts";
-export * from "./lib/systemd/notify.ts";
 export * from "./lib/unix_exchange.ts";

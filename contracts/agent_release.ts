@@ -5,9 +5,18 @@
  * @module
  */
 import { artifactUrl } from "./agent_upgrade.ts";
-import { type Decoded, decodeError, type Decoder, flag, integer, list, object, optional, refined } from "./codec.ts";
+import { decodeError, type Decoder, flag, integer, list, object, optional, refined } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
-import { architecture, binaryForm, detail, sha256Hex, shortText, version } from "./formats.ts";
+import {
+  type Architecture,
+  architecture,
+  type BinaryForm,
+  binaryForm,
+  detail,
+  sha256Hex,
+  shortText,
+  version,
+} from "./formats.ts";
 import {
   ARTIFACT_MAX_BYTES,
   IN_FLIGHT_MAX,
@@ -16,13 +25,13 @@ import {
   SOAK_MAX_S,
 } from "./limits.ts";
 import { parseOciReference } from "./oci_reference.ts";
-import { allowedGroups, targetSelector } from "./placement.ts";
-import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
-import { rolloutStatus } from "./rollout.ts";
+import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
 import { described, withRules } from "./schema.ts";
 
 /** Decodes one artifact of a release. */
-export const releaseArtifact = object({
+export const releaseArtifact: Decoder<ReleaseArtifact> = object({
   arch: described("The architecture that it runs on.", architecture),
   form: described("The build type. A release never changes a device's build type.", binaryForm),
   url: described("Where devices download it.", artifactUrl),
@@ -30,7 +39,13 @@ export const releaseArtifact = object({
   maxBytes: described("Devices abort a download that is larger than this.", integer(1, ARTIFACT_MAX_BYTES)),
 });
 /** One artifact of a release. */
-export type ReleaseArtifact = Decoded<typeof releaseArtifact>;
+export type ReleaseArtifact = {
+  readonly arch: Architecture;
+  readonly form: BinaryForm;
+  readonly url: string;
+  readonly sha256: string;
+  readonly maxBytes: number;
+};
 
 const artifactList = withRules(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1), {
   rule: "self.all(a, self.exists_one(b, a.arch == b.arch && a.form == b.form))",
@@ -38,7 +53,7 @@ const artifactList = withRules(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1), 
 });
 
 /** Decodes a release's spec as written, without defaults or cross-field checks. */
-export const releaseSpecShape = object({
+export const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
   version: described("The agent version that the artifacts contain.", version),
   artifacts: described("The agent binaries. 'fleetctl artifact inspect URL' prints these entries.", artifactList),
   revision: described("Raise it to let failed devices try again.", optional(integer(1)), { default: 1 }),
@@ -63,11 +78,24 @@ export const releaseSpecShape = object({
     optional(shortText),
   ),
 });
+/** A release's spec as written, without defaults. */
+export type ReleaseSpecShape = {
+  readonly version: string;
+  readonly artifacts: ReleaseArtifact[];
+  readonly revision?: number;
+  readonly paused?: boolean;
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly priority?: number;
+  readonly soakSeconds?: number;
+  readonly maxInFlight?: number;
+  readonly acknowledgedHold?: string;
+};
 
 /** The spec of a release with its defaults filled in. */
 export type AgentReleaseSpec =
-  & Decoded<typeof releaseSpecShape>
-  & Required<Pick<Decoded<typeof releaseSpecShape>, "revision" | "paused" | "priority">>;
+  & ReleaseSpecShape
+  & Required<Pick<ReleaseSpecShape, "revision" | "paused" | "priority">>;
 
 /** Decodes the spec of a release and fills its defaults in. */
 export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecShape, (spec, path) => {
@@ -83,7 +111,7 @@ export const agentReleaseSpec: Decoder<AgentReleaseSpec> = refined(releaseSpecSh
 });
 
 /** Decodes the status of a release: counts and one bounded error, never a list of devices. */
-export const agentReleaseStatus = object({
+export const agentReleaseStatus: Decoder<AgentReleaseStatus> = object({
   targets: described("Devices for which this is the desired release.", integer(0)),
   current: described("Targets that run its version.", integer(0)),
   upgrading: described("Targets with an upgrade in progress.", integer(0)),
@@ -98,7 +126,20 @@ export const agentReleaseStatus = object({
   observedGeneration,
 });
 /** The status of a release. */
-export type AgentReleaseStatus = Decoded<typeof agentReleaseStatus>;
+export type AgentReleaseStatus = {
+  readonly targets: number;
+  readonly current: number;
+  readonly upgrading: number;
+  readonly failed: number;
+  readonly rolledBack: number;
+  readonly quarantined: number;
+  readonly lost: number;
+  readonly ineligible: number;
+  readonly lastError?: string;
+  readonly rollout?: RolloutStatus;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
 
 /** A stored release. */
 export type AgentRelease = StoredResource<"AgentRelease", AgentReleaseSpec, AgentReleaseStatus>;

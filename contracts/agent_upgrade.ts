@@ -6,7 +6,6 @@
  */
 import {
   boundedJson,
-  type Decoded,
   decodeError,
   type Decoder,
   flag,
@@ -19,9 +18,11 @@ import {
   refined,
   text,
 } from "./codec.ts";
-import { FAILURE_CLASSES } from "./errors.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import {
+  type Architecture,
   architecture,
+  type BinaryForm,
   binaryForm,
   detail,
   deviceId,
@@ -88,38 +89,53 @@ export const artifactUrl: Decoder<string> = withRules(urlText, {
 });
 
 /** Decodes the artifact of an attempt. */
-export const attemptArtifact = object({
-  /** Where to download it. */
+export const attemptArtifact: Decoder<AttemptArtifact> = object({
   url: artifactUrl,
-  /** Size limit in bytes, at most the built-in 100 MiB. */
   maxBytes: integer(1, ARTIFACT_MAX_BYTES),
-  /** The expected digest. */
   sha256: sha256Hex,
 });
+/** Where an attempt's artifact is, and how to verify it. */
+export type AttemptArtifact = {
+  /** Where to download it. */
+  readonly url: string;
+  /** Size limit in bytes, at most the built-in 100 MiB. */
+  readonly maxBytes: number;
+  /** The expected digest. */
+  readonly sha256: string;
+};
 
 /**
  * Decodes an upgrade attempt. It has no source version and no expiry. Its digest covers the whole document as received,
  * including unknown members.
  */
-export const agentUpgradeAttempt = object({
+export const agentUpgradeAttempt: Decoder<AgentUpgradeAttempt> = object({
   schema: integer(1),
-  /** The attempt's UUID. */
   attemptId: uuid,
-  /** The target device. */
   deviceId,
-  /** The version that the candidate must have compiled in. */
   targetVersion: version,
-  /** The device's architecture. */
   arch: architecture,
-  /** The binary to install. */
   artifact: attemptArtifact,
-  /** Digest of the release's version, artifact and revision, for the operator that reads it back. */
   releaseIdentity: optional(sha256Hex),
-  /** Revision of the release, for the operator that reads it back. */
   releaseRevision: optional(integer(1)),
 });
 /** An upgrade attempt. */
-export type AgentUpgradeAttempt = Decoded<typeof agentUpgradeAttempt>;
+export type AgentUpgradeAttempt = {
+  readonly schema: number;
+  /** The attempt's UUID. */
+  readonly attemptId: string;
+  /** The target device. */
+  readonly deviceId: string;
+  /** The version that the candidate must have compiled in. */
+  readonly targetVersion: string;
+  /** The device's architecture. */
+  readonly arch: Architecture;
+  /** The binary to install. */
+  readonly artifact: AttemptArtifact;
+  /** Digest of the release's version, artifact and revision, for the operator that reads it back. */
+  readonly releaseIdentity?: string;
+  /** Revision of the release, for the operator that reads it back. */
+  readonly releaseRevision?: number;
+};
 
 /** Public phases. */
 export const UPGRADE_PHASES = [
@@ -147,70 +163,107 @@ export function isTerminalPhase(phase: UpgradePhase): boolean {
 }
 
 /** Decodes one timestamped phase change. */
-export const phaseTransition = object({ phase: oneOf(UPGRADE_PHASES), at: instant, code: optional(reason) });
+export const phaseTransition: Decoder<PhaseTransition> = object({
+  phase: oneOf(UPGRADE_PHASES),
+  at: instant,
+  code: optional(reason),
+});
 /** One timestamped phase change. */
-export type PhaseTransition = Decoded<typeof phaseTransition>;
+export type PhaseTransition = { readonly phase: UpgradePhase; readonly at: string; readonly code?: string };
 
 const postMortemLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 
 /** Decodes the members of a post-mortem, without the overall size limit. */
-export const postMortemShape = object({
-  /** `probe`, or `start`. */
+export const postMortemShape: Decoder<PostMortem> = object({
   stage: oneOfOr(["probe", "start"], "start"),
-  /** systemd's result word: `exit-code`, `signal`, `timeout`, `protocol`, … */
   result: shortText,
   exitCode: optional(integer(0, 255)),
   signal: optional(shortText),
-  /** The last `STATUS=` text of the process. */
   statusText: optional(text({ what: "text", maxChars: STATUS_TEXT_MAX_CHARS, minChars: 0 })),
-  /** The self-test check that failed, with its reason. */
   failedCheck: optional(object({ name: shortText, reason: detail })),
-  /** Last lines of output, oldest first. */
   lastLines: optional(list(postMortemLine, POST_MORTEM_LINES_MAX)),
-  /** From the start of the process to its end, in ms. */
   durationMs: optional(integer(0)),
   unit: optional(shortText),
   invocationId: optional(shortText),
 });
 /** Diagnostics of a failed candidate. */
-export type PostMortem = Decoded<typeof postMortemShape>;
+export type PostMortem = {
+  /** `probe`, or `start`. */
+  readonly stage: "probe" | "start";
+  /** systemd's result word: `exit-code`, `signal`, `timeout`, `protocol`, … */
+  readonly result: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  /** The last `STATUS=` text of the process. */
+  readonly statusText?: string;
+  /** The self-test check that failed, with its reason. */
+  readonly failedCheck?: { readonly name: string; readonly reason: string };
+  /** Last lines of output, oldest first. */
+  readonly lastLines?: string[];
+  /** From the start of the process to its end, in ms. */
+  readonly durationMs?: number;
+  readonly unit?: string;
+  readonly invocationId?: string;
+};
 
 /** Decodes the diagnostics of a failed candidate; at most 8 KiB as JSON. */
 export const postMortem: Decoder<PostMortem> = boundedJson(postMortemShape, POST_MORTEM_MAX_BYTES);
 
 /** Decodes the members of a status, without cross-field checks. */
-export const agentUpgradeStatusShape = object({
+export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
   schema: integer(1),
-  /** The attempt's UUID; an intent rejected without a valid one has `rejectedRevision` instead. */
   attemptId: optional(uuid),
-  /** KV revision of an intent that named no valid UUID. */
   rejectedRevision: optional(integer(1)),
   deviceId,
-  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   attemptDigest: optional(sha256Hex),
   targetVersion: optional(version),
   artifactSha256: optional(sha256Hex),
   releaseIdentity: optional(sha256Hex),
   phase: oneOf(UPGRADE_PHASES),
-  /** Typed reason of the phase. */
   reason: optional(reason),
-  /** How a failure is classified. */
   failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
   detail: optional(detail),
   error: optional(detail),
   startedAt: instant,
   updatedAt: instant,
-  /** How long the previous agent drained before it stopped, in ms. */
   drainMs: optional(integer(0)),
   bootId: optional(shortText),
   invocationId: optional(shortText),
-  /** The systemd unit whose journal has the details. */
   journalUnit: optional(shortText),
   transitions: list(phaseTransition, TRANSITIONS_MAX),
   postMortem: optional(postMortem),
 });
 /** The status of an attempt. */
-export type AgentUpgradeStatus = Decoded<typeof agentUpgradeStatusShape>;
+export type AgentUpgradeStatus = {
+  readonly schema: number;
+  /** The attempt's UUID; an intent rejected without a valid one has `rejectedRevision` instead. */
+  readonly attemptId?: string;
+  /** KV revision of an intent that named no valid UUID. */
+  readonly rejectedRevision?: number;
+  readonly deviceId: string;
+  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
+  readonly attemptDigest?: string;
+  readonly targetVersion?: string;
+  readonly artifactSha256?: string;
+  readonly releaseIdentity?: string;
+  readonly phase: UpgradePhase;
+  /** Typed reason of the phase. */
+  readonly reason?: string;
+  /** How a failure is classified. */
+  readonly failureClass?: FailureClass;
+  readonly detail?: string;
+  readonly error?: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+  /** How long the previous agent drained before it stopped, in ms. */
+  readonly drainMs?: number;
+  readonly bootId?: string;
+  readonly invocationId?: string;
+  /** The systemd unit whose journal has the details. */
+  readonly journalUnit?: string;
+  readonly transitions: PhaseTransition[];
+  readonly postMortem?: PostMortem;
+};
 
 /** Decodes the status of an attempt, as the updater reports it and the agent mirrors it into NATS. */
 export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgradeStatusShape, (status, path) => {
@@ -224,20 +277,26 @@ export const agentUpgradeStatus: Decoder<AgentUpgradeStatus> = refined(agentUpgr
 export const CHECK_RESULTS = ["ok", "failed", "skipped"] as const;
 
 /** Decodes one self-test check. */
-export const selfTestCheck = object({
+export const selfTestCheck: Decoder<SelfTestCheck> = object({
   name: shortText,
   result: oneOfOr(CHECK_RESULTS, "skipped"),
-  /** Why it failed or was skipped. */
   reason: optional(detail),
-  /** How a failure is classified: an unreachable NATS is `environment`, an unreadable config `version`. */
   failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
   durationMs: integer(0),
 });
 /** One self-test check. */
-export type SelfTestCheck = Decoded<typeof selfTestCheck>;
+export type SelfTestCheck = {
+  readonly name: string;
+  readonly result: (typeof CHECK_RESULTS)[number];
+  /** Why it failed or was skipped. */
+  readonly reason?: string;
+  /** How a failure is classified: an unreachable NATS is `environment`, an unreadable config `version`. */
+  readonly failureClass?: FailureClass;
+  readonly durationMs: number;
+};
 
 /** Decodes the JSON document that `fleet-agent --self-test` prints on standard output. */
-export const selfTestReport = object({
+export const selfTestReport: Decoder<SelfTestReport> = object({
   schema: integer(1),
   version,
   arch: architecture,
@@ -246,4 +305,11 @@ export const selfTestReport = object({
   checks: list(selfTestCheck, PROBE_CHECKS_MAX, 1),
 });
 /** The report of `fleet-agent --self-test`. */
-export type SelfTestReport = Decoded<typeof selfTestReport>;
+export type SelfTestReport = {
+  readonly schema: number;
+  readonly version: string;
+  readonly arch: Architecture;
+  readonly form?: BinaryForm;
+  readonly passed: boolean;
+  readonly checks: SelfTestCheck[];
+};

@@ -5,7 +5,7 @@
  */
 import {
   decodeBytes,
-  type Decoded,
+  type Decoder,
   flag,
   integer,
   list,
@@ -18,6 +18,7 @@ import {
 } from "./codec.ts";
 import { unknownProblems } from "./decode_problems.ts";
 import {
+  type Architecture,
   architecture,
   detail,
   deviceId,
@@ -29,9 +30,9 @@ import {
   uuid,
   version,
 } from "./formats.ts";
-import { deviceHold } from "./hold.ts";
+import { type DeviceHold, deviceHold } from "./hold.ts";
 import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
-import { READINESS_STEPS } from "./readiness.ts";
+import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "./schema.ts";
 
 /** Schema version of the documents in this file. */
@@ -45,93 +46,131 @@ export const CAPABILITY_OCI = "oci";
 const capabilities = list(shortText, CAPABILITIES_MAX);
 
 /** Decodes an agent's support for deployments. */
-export const workloadSupport = object({
+export const workloadSupport: Decoder<WorkloadSupport> = object({
   enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
   schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
 });
 /** An agent's support for deployments. */
-export type WorkloadSupport = Decoded<typeof workloadSupport>;
+export type WorkloadSupport = { readonly schema: number; readonly enabled: boolean };
 
 /** Decodes device info, which is published at each start before READY and whenever it changes. */
-export const deviceInfo = object({
+export const deviceInfo: Decoder<DeviceInfo> = object({
   schema: integer(1),
   deviceId,
   agentVersion: version,
-  /** The build type. `source` runs from a work tree and cannot be upgraded. */
   form: oneOf(["compiled", "script", "source"]),
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
-  /** Version and capabilities of the updater; absent while it cannot be reached. */
   updater: optional(object({ version, capabilities })),
-  /** Absent for older agents, whose support is unknown. */
   workloads: optional(workloadSupport),
-  /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   binarySha256: optional(sha256Hex),
-  /** The updater's hold, while it is in force. */
   hold: optional(deviceHold),
-  /** The agent's current startup step; `ready` after READY. */
   step: oneOf(READINESS_STEPS),
-  /** What is blocking that step, if anything. */
   blocked: optional(detail),
   bootId: shortText,
   startedAt: instant,
   updatedAt: instant,
 });
 /** A device's identity, versions and capabilities. */
-export type DeviceInfo = Decoded<typeof deviceInfo>;
+export type DeviceInfo = {
+  readonly schema: number;
+  readonly deviceId: string;
+  readonly agentVersion: string;
+  /** The build type. `source` runs from a work tree and cannot be upgraded. */
+  readonly form: "compiled" | "script" | "source";
+  readonly arch: Architecture;
+  readonly os: { readonly name: string; readonly version: string; readonly kernel: string };
+  /** Version and capabilities of the updater; absent while it cannot be reached. */
+  readonly updater?: { readonly version: string; readonly capabilities: string[] };
+  /** Absent for older agents, whose support is unknown. */
+  readonly workloads?: WorkloadSupport;
+  /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
+  readonly binarySha256?: string;
+  /** The updater's hold, while it is in force. */
+  readonly hold?: DeviceHold;
+  /** The agent's current startup step; `ready` after READY. */
+  readonly step: ReadinessStep;
+  /** What is blocking that step, if anything. */
+  readonly blocked?: string;
+  readonly bootId: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+};
 
 /** Decodes a deferred intent: which, why, since when. */
-export const deferredIntent = object({ attemptId: uuid, reason, since: instant });
+export const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
 /** A deferred intent. */
-export type DeferredIntent = Decoded<typeof deferredIntent>;
+export type DeferredIntent = { readonly attemptId: string; readonly reason: string; readonly since: string };
 
 const pathName = text({ what: "a mount point", maxChars: MOUNT_PATH_MAX_CHARS, pattern: /^\/[\w./-]*$/ });
 
 /** Decodes a heartbeat. Its time of receipt at the broker is what counts; `at` is diagnostic. */
-export const heartbeat = object({
+export const heartbeat: Decoder<Heartbeat> = object({
   schema: integer(1),
   deviceId,
   agentVersion: version,
   bootId: shortText,
-  /** Starts at 1 with each agent process. */
   sequence: integer(1),
   at: instant,
   uptimeMs: integer(0),
   vitals: object({
-    /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
     freeBytes: map(pathName, integer(0), MOUNTS_MAX),
-    /** Bytes of all managed binaries. */
     binariesBytes: optional(integer(0)),
-    /** Device clock minus server clock, in ms; absent until it could be measured. */
     clockSkewMs: optional(integer(Number.MIN_SAFE_INTEGER)),
-    /** Agent starts since boot, including this one, if the service manager reports them. */
     restarts: optional(integer(0)),
-    /** Earliest expiry among the credentials and certificates that the agent has seen. */
     credentialsExpireAt: optional(instant),
-    /** Resident memory of the agent, in bytes. */
     rssBytes: optional(integer(0)),
-    /** Whether the agent's password or token goes to NATS over the network without encryption. */
     loginInClear: optional(flag),
   }),
-  /** The deferred intent, if any. */
   deferred: optional(deferredIntent),
-  /** What is blocking the agent, if anything. */
   blocked: optional(detail),
 });
 /** A heartbeat. */
-export type Heartbeat = Decoded<typeof heartbeat>;
+export type Heartbeat = {
+  readonly schema: number;
+  readonly deviceId: string;
+  readonly agentVersion: string;
+  readonly bootId: string;
+  /** Starts at 1 with each agent process. */
+  readonly sequence: number;
+  readonly at: string;
+  readonly uptimeMs: number;
+  readonly vitals: {
+    /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
+    readonly freeBytes: Record<string, number>;
+    /** Bytes of all managed binaries. */
+    readonly binariesBytes?: number;
+    /** Device clock minus server clock, in ms; absent until it could be measured. */
+    readonly clockSkewMs?: number;
+    /** Agent starts since boot, including this one, if the service manager reports them. */
+    readonly restarts?: number;
+    /** Earliest expiry among the credentials and certificates that the agent has seen. */
+    readonly credentialsExpireAt?: string;
+    /** Resident memory of the agent, in bytes. */
+    readonly rssBytes?: number;
+    /** Whether the agent's password or token goes to NATS over the network without encryption. */
+    readonly loginInClear?: boolean;
+  };
+  /** The deferred intent, if any. */
+  readonly deferred?: DeferredIntent;
+  /** What is blocking the agent, if anything. */
+  readonly blocked?: string;
+};
 
 /** Newest schema version of {@link deviceGroups}. */
 export const DEVICE_GROUPS_SCHEMA = 1;
 
 /** Decodes a device's entry in `device-groups`, written by an identity system or an administrator. */
-export const deviceGroups = object({
+export const deviceGroups: Decoder<DeviceGroups> = object({
   schema: integer(1, DEVICE_GROUPS_SCHEMA),
-  /** Groups that authorize the device; an empty list authorizes nothing. */
   groups,
 });
 /** The groups of a device. */
-export type DeviceGroups = Decoded<typeof deviceGroups>;
+export type DeviceGroups = {
+  readonly schema: number;
+  /** Groups that authorize the device; an empty list authorizes nothing. */
+  readonly groups: string[];
+};
 
 /**
  * Reads a device's groups. Unlike other wire documents, this one rejects unknown members: such a member could be a

@@ -3,11 +3,12 @@
  *
  * @module
  */
-import { UPGRADE_PHASES } from "./agent_upgrade.ts";
-import { type Decoded, flag, list, object, oneOf, optional } from "./codec.ts";
-import { workloadSupport } from "./device.ts";
-import { FAILURE_CLASSES } from "./errors.ts";
+import { UPGRADE_PHASES, type UpgradePhase } from "./agent_upgrade.ts";
+import { type Decoder, flag, list, object, oneOf, optional } from "./codec.ts";
+import { type WorkloadSupport, workloadSupport } from "./device.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import {
+  type Architecture,
   architecture,
   detail,
   deviceId,
@@ -20,7 +21,7 @@ import {
   uuid,
   version,
 } from "./formats.ts";
-import { deviceHold, reasonText } from "./hold.ts";
+import { type DeviceHold, deviceHold, reasonText } from "./hold.ts";
 import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
@@ -28,15 +29,15 @@ import {
   NOT_RETRIED_MAX,
   TIED_RELEASES_MAX,
 } from "./limits.ts";
-import { READINESS_STEPS } from "./readiness.ts";
-import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
 
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";
 
 /** Decodes the spec of a device. */
-export const deviceSpec = object({
+export const deviceSpec: Decoder<DeviceSpec> = object({
   groups: described("The groups that authorize the device. Nothing targets a device without groups.", groups),
   confirmedAt: described(
     "When 'fleetctl device confirm' declared that only one machine has this id.",
@@ -53,7 +54,12 @@ export const deviceSpec = object({
   ),
 });
 /** The spec of a device. */
-export type DeviceSpec = Decoded<typeof deviceSpec>;
+export type DeviceSpec = {
+  readonly groups: string[];
+  readonly confirmedAt?: string;
+  readonly hold?: DeviceHold;
+  readonly retired?: { readonly at: string; readonly reason?: string; readonly replacedBy?: string };
+};
 
 /** A device's liveness, based only on the broker's receive times; `Unknown` until a heartbeat is due. */
 export const LIVENESS = ["Online", "Stale", "Lost", "Unknown"] as const;
@@ -61,7 +67,7 @@ export const LIVENESS = ["Online", "Stale", "Lost", "Unknown"] as const;
 export type Liveness = (typeof LIVENESS)[number];
 
 /** Decodes a device's current upgrade. */
-export const deviceUpgrade = object({
+export const deviceUpgrade: Decoder<DeviceUpgrade> = object({
   attemptId: described("Identifies the attempt in the device's logs.", optional(uuid)),
   releaseName: described("The release that started it.", optional(resourceName)),
   releaseIdentity: described("The digest of the release's version, artifact and revision.", optional(sha256Hex)),
@@ -75,10 +81,22 @@ export const deviceUpgrade = object({
   updatedAt: described("When it last changed.", instant),
 });
 /** A device's current upgrade. */
-export type DeviceUpgrade = Decoded<typeof deviceUpgrade>;
+export type DeviceUpgrade = {
+  readonly attemptId?: string;
+  readonly releaseName?: string;
+  readonly releaseIdentity?: string;
+  readonly targetVersion?: string;
+  readonly artifactSha256?: string;
+  readonly phase: UpgradePhase;
+  readonly reason?: string;
+  readonly failureClass?: FailureClass;
+  readonly error?: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+};
 
 /** Decodes an earlier failure of a device. */
-export const earlierFailure = object({
+export const earlierFailure: Decoder<EarlierFailure> = object({
   targetVersion: described("The version that failed.", version),
   artifactSha256: described("The digest of its binary.", sha256Hex),
   releaseName: described("The release that started the attempt.", optional(resourceName)),
@@ -88,10 +106,18 @@ export const earlierFailure = object({
   blocking: described("Whether this failure is why the desired release is Failed.", optional(flag)),
 });
 /** A failed attempt that is no longer the device's latest. */
-export type EarlierFailure = Decoded<typeof earlierFailure>;
+export type EarlierFailure = {
+  readonly targetVersion: string;
+  readonly artifactSha256: string;
+  readonly releaseName?: string;
+  readonly reason?: string;
+  readonly error?: string;
+  readonly updatedAt: string;
+  readonly blocking?: boolean;
+};
 
 /** Decodes the status of a device; it is written on transitions only. */
-export const deviceStatus = object({
+export const deviceStatus: Decoder<DeviceStatus> = object({
   agentVersion: described("The version of the running agent.", optional(version)),
   form: described("The agent's build type: compiled, script or source.", optional(shortText)),
   arch: described("The device's architecture.", optional(architecture)),
@@ -141,7 +167,33 @@ export const deviceStatus = object({
   observedGeneration,
 });
 /** The status of a device. */
-export type DeviceStatus = Decoded<typeof deviceStatus>;
+export type DeviceStatus = {
+  readonly agentVersion?: string;
+  readonly form?: string;
+  readonly arch?: Architecture;
+  readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
+  readonly updaterVersion?: string;
+  readonly capabilities?: string[];
+  readonly workloads?: WorkloadSupport;
+  readonly binarySha256?: string;
+  readonly step?: ReadinessStep;
+  readonly blocked?: string;
+  readonly liveness: Liveness;
+  readonly livenessSince: string;
+  readonly credentialsExpireAt?: string;
+  readonly upgrade?: DeviceUpgrade;
+  readonly quarantined: boolean;
+  readonly desiredRelease?: string;
+  readonly desiredReason?: string;
+  readonly tiedReleases?: string[];
+  readonly failedIdentities: string[];
+  readonly notRetried?: string[];
+  readonly earlierFailures?: EarlierFailure[];
+  readonly localHold?: DeviceHold;
+  readonly sharedIdSince?: string;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
 
 /** A stored device. */
 export type Device = StoredResource<"Device", DeviceSpec, DeviceStatus>;

@@ -6,22 +6,26 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
 import { needsLaterAgent } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, uuid } from "./formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "./limits.ts";
-import { allowedGroups, targetSelector } from "./placement.ts";
+import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
 import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
-import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
 
 /** Decodes the spec of a deployment. */
-export const fleetDeploymentSpec = object({ allowedGroups, targetSelector, podmanV0 });
+export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({ allowedGroups, targetSelector, podmanV0 });
 /** The spec of a deployment. */
-export type FleetDeploymentSpec = Decoded<typeof fleetDeploymentSpec>;
+export type FleetDeploymentSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly podmanV0: PodmanV0;
+};
 
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
-export const fleetDeploymentStatus = object({
+export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   targets: described("Devices that it is placed on.", integer(0)),
   ready: described("Targets that report 'ready' for their desired generation.", integer(0)),
   failed: described("Targets that report 'failed' for their desired generation.", integer(0)),
@@ -31,7 +35,15 @@ export const fleetDeploymentStatus = object({
   observedGeneration,
 });
 /** The status of a deployment. */
-export type FleetDeploymentStatus = Decoded<typeof fleetDeploymentStatus>;
+export type FleetDeploymentStatus = {
+  readonly targets: number;
+  readonly ready: number;
+  readonly failed: number;
+  readonly pending: number;
+  readonly lastError?: string;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
 
 /** A stored deployment. */
 export type FleetDeployment = StoredResource<"FleetDeployment", FleetDeploymentSpec, FleetDeploymentStatus>;
@@ -40,19 +52,24 @@ export type FleetDeployment = StoredResource<"FleetDeployment", FleetDeploymentS
 export const GENERATION_TOKEN = "_generation";
 
 /** Decodes a device's generation: the operator writes it after the entries that it counts. */
-export const desiredGeneration = object({
+export const desiredGeneration: Decoder<DesiredGeneration> = object({
   schema: integer(1),
-  /**
-   * Increases whenever the device's entries change. The operator uses the previous value plus one or its clock in ms,
-   * whichever is larger, so that it keeps increasing after the bucket is lost or restored.
-   */
   generation: integer(1),
-  /** The number of entries in a complete snapshot. */
   entries: integer(0),
   updatedAt: instant,
 });
 /** A device's generation. */
-export type DesiredGeneration = Decoded<typeof desiredGeneration>;
+export type DesiredGeneration = {
+  readonly schema: number;
+  /**
+   * Increases whenever the device's entries change. The operator uses the previous value plus one or its clock in ms,
+   * whichever is larger, so that it keeps increasing after the bucket is lost or restored.
+   */
+  readonly generation: number;
+  /** The number of entries in a complete snapshot. */
+  readonly entries: number;
+  readonly updatedAt: string;
+};
 
 /** Schema version of an entry that every agent understands. */
 export const DESIRED_ENTRY_SCHEMA = 1;
@@ -74,25 +91,38 @@ export function entrySchemaOf(workload: PodmanV0): number {
 
 const header = {
   schema: integer(1),
-  /** UID of the deployment, which is also the last token of the key. */
   deploymentId: uuid,
   name: resourceName,
-  /** Generation of the deployment's spec. */
   generation: integer(1),
 };
 
 /** Decodes the header common to all desired-state entries. */
-export const desiredEntry = object(header);
+export const desiredEntry: Decoder<DesiredEntry> = object(header);
 /** The header common to all desired-state entries. */
-export type DesiredEntry = Decoded<typeof desiredEntry>;
+export type DesiredEntry = {
+  readonly schema: number;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  readonly name: string;
+  /** Generation of the deployment's spec. */
+  readonly generation: number;
+};
 
 /**
  * Decodes the entry of a `FleetDeployment`. A device reports an entry with an unknown workload or a newer schema in its
  * status, and leaves that deployment's containers alone.
  */
-export const desiredDeployment = object({ ...header, podmanV0 });
+export const desiredDeployment: Decoder<DesiredDeployment> = object({ ...header, podmanV0 });
 /** The entry of a `FleetDeployment`. */
-export type DesiredDeployment = Decoded<typeof desiredDeployment>;
+export type DesiredDeployment = {
+  readonly schema: number;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  readonly name: string;
+  /** Generation of the deployment's spec. */
+  readonly generation: number;
+  readonly podmanV0: PodmanV0;
+};
 
 /**
  * Phases of a deployment on a device. A `failed` one is retried with backoff; one being removed stays `progressing`
@@ -144,28 +174,40 @@ export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
  * Decodes a status in `deployment-status`, keyed `<device>.<deployment UID>`. The device writes it on transitions only,
  * and deletes it once the deployment and its containers are gone.
  */
-export const deploymentStatus = object({
+export const deploymentStatus: Decoder<DeploymentStatus> = object({
   schema: integer(1),
   deviceId,
-  /** UID of the deployment, which is also the last token of the key. */
   deploymentId: uuid,
-  /** Absent where the entry cannot be read. */
   name: optional(resourceName),
-  /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
   generation: optional(integer(1)),
   phase: oneOf(DEPLOYMENT_PHASES),
-  /** Why, for every phase but `ready`. */
   reason: optional(reason),
-  /** Latest error, with the container's name. */
   error: optional(detail),
-  /** In the order of the deployment. */
   containers: list(
     object({ name: containerName, state: oneOf(CONTAINER_STATES), reason: optional(reason) }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
-  /** When the deployment entered this phase. */
   since: instant,
   updatedAt: instant,
 });
 /** A deployment status. */
-export type DeploymentStatus = Decoded<typeof deploymentStatus>;
+export type DeploymentStatus = {
+  readonly schema: number;
+  readonly deviceId: string;
+  /** UID of the deployment, which is also the last token of the key. */
+  readonly deploymentId: string;
+  /** Absent where the entry cannot be read. */
+  readonly name?: string;
+  /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
+  readonly generation?: number;
+  readonly phase: DeploymentPhase;
+  /** Why, for every phase but `ready`. */
+  readonly reason?: string;
+  /** Latest error, with the container's name. */
+  readonly error?: string;
+  /** In the order of the deployment. */
+  readonly containers: { readonly name: string; readonly state: ContainerState; readonly reason?: string }[];
+  /** When the deployment entered this phase. */
+  readonly since: string;
+  readonly updatedAt: string;
+};

@@ -5,8 +5,8 @@
  *
  * @module
  */
-import { agentReleaseSpec } from "./agent_release.ts";
-import { type Decoded, flag, integer, list, object, optional } from "./codec.ts";
+import { type AgentReleaseSpec, agentReleaseSpec } from "./agent_release.ts";
+import { type Decoder, flag, integer, list, object, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid, version } from "./formats.ts";
 import { HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "./limits.ts";
@@ -15,25 +15,31 @@ import { HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "./limits.ts";
 export const HISTORY_SCHEMA = 1;
 
 /** Decodes the running totals of finished devices, oldest first. */
-export const progressCurve = list(
+export const progressCurve: Decoder<ProgressPoint[]> = list(
   object({ at: instant, succeeded: integer(0), failed: integer(0) }),
   PROGRESS_POINTS_MAX,
 );
-export type ProgressPoint = Decoded<typeof progressCurve>[number];
+/** How many devices had finished at one time. */
+export type ProgressPoint = { readonly at: string; readonly succeeded: number; readonly failed: number };
 
 /** Decodes failures by reason, most frequent first. `deviceId` and `error` are one example. */
-export const failureReasons = list(
+export const failureReasons: Decoder<FailureReason[]> = list(
   object({ reason, devices: integer(1), deviceId: optional(deviceId), error: optional(detail) }),
   HISTORY_REASONS_MAX,
 );
-export type FailureReason = Decoded<typeof failureReasons>[number];
+/** How many devices failed for one reason. */
+export type FailureReason = {
+  readonly reason: string;
+  readonly devices: number;
+  readonly deviceId?: string;
+  readonly error?: string;
+};
 
 /** Decodes how far one version and revision of a release got. */
-export const rolloutHistoryRecord = object({
+export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
   schema: integer(1),
   name: resourceName,
   uid: uuid,
-  /** The release's generation when the rollout was first recorded. */
   generation: integer(1),
   version,
   revision: integer(1),
@@ -47,65 +53,112 @@ export const rolloutHistoryRecord = object({
   reasons: failureReasons,
   progress: progressCurve,
   startedAt: instant,
-  /** `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
   end: optional(object({ reason, at: instant })),
 });
-export type RolloutHistoryRecord = Decoded<typeof rolloutHistoryRecord>;
+/** How far one version and revision of a release got. */
+export type RolloutHistoryRecord = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  /** The release's generation when the rollout was first recorded. */
+  readonly generation: number;
+  readonly version: string;
+  readonly revision: number;
+  readonly targets: number;
+  readonly current: number;
+  readonly failed: number;
+  readonly rolledBack: number;
+  readonly quarantined: number;
+  readonly lost: number;
+  readonly ineligible: number;
+  readonly reasons: FailureReason[];
+  readonly progress: ProgressPoint[];
+  readonly startedAt: string;
+  /** `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
+  readonly end?: { readonly reason: string; readonly at: string };
+};
 
 /** Decodes who made a change, as their client reported it. */
-export const changeAuthor = object({
+export const changeAuthor: Decoder<ChangeAuthor> = object({
   name: optional(shortText),
-  /** The NATS user, or the name of the credentials file. */
   login: optional(shortText),
   command: shortText,
 });
-export type ChangeAuthor = Decoded<typeof changeAuthor>;
+/** Who made a change. */
+export type ChangeAuthor = {
+  readonly name?: string;
+  /** The NATS user, or the name of the credentials file. */
+  readonly login?: string;
+  readonly command: string;
+};
 
 /** Decodes one change of a release's spec, or the release's deletion. */
-export const releaseChangeRecord = object({
+export const releaseChangeRecord: Decoder<ReleaseChangeRecord> = object({
   schema: integer(1),
   name: resourceName,
   uid: uuid,
   generation: integer(1),
   at: instant,
-  /** Absent if only the operator recorded the change. `at` is then when it noticed. */
   author: optional(changeAuthor),
-  /** Absent for a new release, or if the writer had not seen it. */
   previous: optional(agentReleaseSpec),
-  /** Absent for a deletion. */
   spec: optional(agentReleaseSpec),
 });
-export type ReleaseChangeRecord = Decoded<typeof releaseChangeRecord>;
+/** One change or deletion of a release. */
+export type ReleaseChangeRecord = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  readonly generation: number;
+  readonly at: string;
+  /** Absent if only the operator recorded the change. `at` is then when it noticed. */
+  readonly author?: ChangeAuthor;
+  /** Absent for a new release, or if the writer had not seen it. */
+  readonly previous?: AgentReleaseSpec;
+  /** Absent for a deletion. */
+  readonly spec?: AgentReleaseSpec;
+};
 
 /** Decodes a schedule's tick, or a request for an extra run. It has either `run` or `skipped`. */
-export const tickRecord = object({
+export const tickRecord: Decoder<TickRecord> = object({
   schema: integer(1),
   name: resourceName,
   uid: uuid,
   dueAt: instant,
   manual: flag,
-  /** The name of the run, whose own record has the outcome. */
   run: optional(resourceName),
   skipped: optional(object({ reason, message: detail })),
 });
-export type TickRecord = Decoded<typeof tickRecord>;
+/** One tick of a schedule. */
+export type TickRecord = {
+  readonly schema: number;
+  readonly name: string;
+  readonly uid: string;
+  readonly dueAt: string;
+  readonly manual: boolean;
+  /** The name of the run, whose own record has the outcome. */
+  readonly run?: string;
+  readonly skipped?: { readonly reason: string; readonly message: string };
+};
 
-type RecordType = "rollout" | "change" | "tick";
+/** The first token of a record's key. */
+export type HistoryRecordType = "rollout" | "change" | "tick";
 
 /** A name may have dots and be too long for a key, so its digest stands in. */
-function keyPrefix(type: RecordType, name: string): string {
+function keyPrefix(type: HistoryRecordType, name: string): string {
   return `${type}.${canonicalDigest({ name })}`;
 }
 
 /** Key filter for the records of one name, or of all. */
-export function historyFilter(type: RecordType, name?: string): string {
+export function historyFilter(type: HistoryRecordType, name?: string): string {
   return `${name === undefined ? type : keyPrefix(type, name)}.>`;
 }
 
+/** The key of a rollout in `task-history`. */
 export function rolloutHistoryKey({ generation, name, uid }: RolloutHistoryRecord): string {
   return `${keyPrefix("rollout", name)}.${uid}.${generation}`;
 }
 
+/** The key of a change in `task-history`. */
 export function releaseChangeKey({ generation, name, spec, uid }: ReleaseChangeRecord): string {
   return `${keyPrefix("change", name)}.${uid}.${spec === undefined ? "deleted" : generation}`;
 }

@@ -49,7 +49,7 @@ export const FETCH_READ_BYTES = 64 * KIB;
 /** Bytes written to a large file between background syncs, and so roughly what is left for the final one. */
 export const SYNC_BEHIND_BYTES = 8 * MIB;
 /** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */
-export const DIGEST_CHUNK_BYTES = MIB;
+export const DIGEST_CHUNK_BYTES: number = MIB;
 
 // ---- Probe, stop, start ----
 
@@ -58,7 +58,7 @@ export const PROBE_TIMEOUT_MS = 4 * MINUTE_MS;
 /** Maximum probe output, in bytes; more is discarded and fails the probe. */
 export const PROBE_OUTPUT_MAX_BYTES = 64 * KIB;
 /** How long to retry executing a candidate that is still open for writing, in ms: a fork can hold it briefly. */
-export const EXEC_BUSY_RETRY_MS = SECOND_MS;
+export const EXEC_BUSY_RETRY_MS: number = SECOND_MS;
 /** Interval between those retries, in ms. */
 export const EXEC_BUSY_PAUSE_MS = 25;
 /** How long to keep reading a process's output after it exits, in ms: a descendant may hold the pipe forever. */
@@ -76,7 +76,7 @@ export const UPDATER_STOP_BOUND_MS = 65 * SECOND_MS;
 /** systemd's timeout for starting the agent (TimeoutStartSec), in ms. */
 export const SERVICE_START_TIMEOUT_MS = 4 * MINUTE_MS;
 /** The updater's timeout for starting the agent, in ms. */
-export const UPDATER_START_BOUND_MS = 4 * MINUTE_MS + 15 * SECOND_MS;
+export const UPDATER_START_BOUND_MS: number = 4 * MINUTE_MS + 15 * SECOND_MS;
 /** Delay before a service is restarted (RestartSec), in ms. */
 export const SERVICE_RESTART_DELAY_MS = 3 * SECOND_MS;
 /** Size at which the process adapter trims the agent's output, in bytes. */
@@ -84,7 +84,7 @@ export const AGENT_OUTPUT_MAX_BYTES = 4 * MIB;
 /** Bytes of agent output kept after trimming. */
 export const AGENT_OUTPUT_KEPT_BYTES = 64 * KIB;
 /** Interval between checks of the agent output's size, in ms. */
-export const AGENT_OUTPUT_CHECK_MS = SECOND_MS;
+export const AGENT_OUTPUT_CHECK_MS: number = SECOND_MS;
 /** Bytes searched for the last lines of output: enough for 20 lines in any alphabet. */
 export const OUTPUT_TAIL_BYTES = 32 * KIB;
 /** Interval between liveness checks of an adopted agent, which is not a child of this updater, in ms. */
@@ -97,7 +97,7 @@ export const PROCESS_RECORD_MAX_BYTES = 4 * KIB;
  */
 export const SYSTEM_TOOL_TIMEOUT_MS = 10 * SECOND_MS;
 /** Maximum output of such a query, in bytes: an agent's last lines at the log's maximum line length. */
-export const SYSTEM_TOOL_OUTPUT_MAX_BYTES = MIB;
+export const SYSTEM_TOOL_OUTPUT_MAX_BYTES: number = MIB;
 /** Initial delay before retrying a rollback after an environment fault, in ms. */
 export const ROLLBACK_RETRY_MIN_MS = 5 * SECOND_MS;
 /** Maximum delay before retrying a rollback after an environment fault, in ms. */
@@ -112,7 +112,7 @@ export const SOCKET_STATUS_TIMEOUT_MS = 15 * SECOND_MS;
 /** Time to answer an upgrade request, in ms. */
 export const SOCKET_UPGRADE_TIMEOUT_MS = 20 * MINUTE_MS;
 /** Maximum size of one socket request or response, in bytes. */
-export const SOCKET_MESSAGE_MAX_BYTES = MIB;
+export const SOCKET_MESSAGE_MAX_BYTES: number = MIB;
 /** Maximum number of concurrent socket handlers. */
 export const SOCKET_HANDLERS_MAX = 32;
 /** Maximum number of waiting upgrade requests, which leaves half of the handlers for status. */
@@ -120,7 +120,7 @@ export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
 /** Time a client has to read its response, in ms. */
 export const SOCKET_WRITE_TIMEOUT_MS = 10 * SECOND_MS;
 /** How long to discard a client's remaining input after responding, so that it receives the response, in ms. */
-export const SOCKET_LINGER_MS = SECOND_MS;
+export const SOCKET_LINGER_MS: number = SECOND_MS;
 /** Maximum number of refusals sent concurrently; further connections are simply closed. */
 export const SOCKET_REFUSALS_MAX = 32;
 /** Delay after a failed accept, in ms, so that a resource such as file descriptors can free up. */
@@ -159,9 +159,9 @@ export const NOTIFY_MESSAGE_MAX_BYTES = 4 * KIB;
 /** Initial delay before READY is sent again, in ms. */
 export const NOTIFY_RETRY_MIN_MS = 50;
 /** Maximum delay before READY is sent again, in ms: a supervisor that comes back learns of it within a second. */
-export const NOTIFY_RETRY_MAX_MS = SECOND_MS;
+export const NOTIFY_RETRY_MAX_MS: number = SECOND_MS;
 /** Longest wait for one best-effort notification, in ms: a supervisor that does not read must not stop its service. */
-export const NOTIFY_SEND_TIMEOUT_MS = SECOND_MS;
+export const NOTIFY_SEND_TIMEOUT_MS: number = SECOND_MS;
 
 // ---- Files ----
 
@@ -173,7 +173,7 @@ export const LOCK_TRIES_MAX = 8;
 export const TIMER_MAX_MS = 2_147_483_647;
 
 /** Timeout for a repair, in ms: enough to stop the agent, start the chosen binary and respond. */
-export const REPAIR_TIMEOUT_MS = UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS;
+export const REPAIR_TIMEOUT_MS: number = UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS;
 /** Time that root has to start the updater during the repair of a corrupt journal, in ms. */
 export const REPAIR_UPDATER_WAIT_MS = 10 * MINUTE_MS;
 /** Polling interval while waiting for root to start the updater, in ms. */
@@ -233,7 +233,7 @@ export const RESOURCE_MAX_BYTES = 256 * KIB;
  * Bytes reserved for a bucket write's headers (expected revision, operation, message id), which count towards the
  * server's size limit.
  */
-export const BUCKET_HEADERS_MAX_BYTES = KIB;
+export const BUCKET_HEADERS_MAX_BYTES: number = KIB;
 /** Bytes that every bucket gets whatever the fleet size: room for tens of the largest documents, markers and the index. */
 export const BUCKET_BASE_BYTES = 16 * MIB;
 /** Assumed ratio of a bucket's largest document to its average one: no fleet has every document at the limit. */
@@ -283,14 +283,14 @@ export const STALE_AFTER_HEARTBEATS = 4;
  * Time in a non-terminal phase after which a silent device is `Lost`, in ms: the sum of an upgrade's timeouts (request,
  * probe, stop, start, and another stop and start for a rollback).
  */
-export const LOST_AFTER_MS = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS +
+export const LOST_AFTER_MS: number = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS +
   2 * (UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS);
 /** Default number of devices that the buckets are sized for. */
 export const FLEET_SIZE_DEFAULT = 1_000;
 /** Largest supported number of devices. */
 export const FLEET_SIZE_MAX = 100_000;
 /** Interval between status writes of one resource, in ms. */
-export const STATUS_WRITE_INTERVAL_MS = SECOND_MS;
+export const STATUS_WRITE_INTERVAL_MS: number = SECOND_MS;
 /** Interval between polls of the updater's transaction while one is active, in ms. */
 export const UPDATER_POLL_ACTIVE_MS = 500;
 /** Interval between polls of the updater's transaction otherwise, in ms. */
@@ -307,9 +307,9 @@ export const CONFIG_PROBLEMS_MAX = 32;
 /** Jitter of the heartbeat interval, in ms: devices that started together must not write together. */
 export const HEARTBEAT_JITTER_MS = 3 * SECOND_MS;
 /** Minimum interval between heartbeats triggered by a change, in ms. */
-export const HEARTBEAT_MIN_GAP_MS = SECOND_MS;
+export const HEARTBEAT_MIN_GAP_MS: number = SECOND_MS;
 /** Retry interval of a startup step that is waiting for its environment, in ms. */
-export const STARTUP_RETRY_MS = SECOND_MS;
+export const STARTUP_RETRY_MS: number = SECOND_MS;
 /** Interval between checks of a deferred intent, in ms; a change in the updater's state triggers one sooner. */
 export const INTENT_RECHECK_MS = 15 * SECOND_MS;
 /** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
@@ -354,7 +354,7 @@ export const STALE_AFTER_MS = STALE_AFTER_HEARTBEATS * (HEARTBEAT_INTERVAL_MS + 
  * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
  * second, but on different streams.
  */
-export const DEVICE_INFO_SETTLE_MS = MINUTE_MS;
+export const DEVICE_INFO_SETTLE_MS: number = MINUTE_MS;
 /**
  * Delay before the operator reacts to another writer's change, in ms, so that it catches up with an operator that is
  * ahead instead of overwriting it.
@@ -367,7 +367,7 @@ export const GROUPS_CATCH_UP_MS = 10 * SECOND_MS;
 /** Reconciliations of one kind at a time: enough to hide the round trips of writes, few enough to stay fair. */
 export const RECONCILE_CONCURRENCY = 32;
 /** How long one read of a release is reused for the attempts of all devices, in ms. */
-export const RELEASE_REREAD_MS = SECOND_MS;
+export const RELEASE_REREAD_MS: number = SECOND_MS;
 /** How long reconciliation may hold the event loop before yielding, in ms. */
 export const RECONCILE_SLICE_MS = 10;
 /** Initial delay before a failed reconciliation is retried, in ms. */
@@ -375,7 +375,7 @@ export const RECONCILE_RETRY_MIN_MS = 500;
 /** Maximum delay before a failed reconciliation is retried, in ms: an outage that ends is noticed within it. */
 export const RECONCILE_RETRY_MAX_MS = 30 * SECOND_MS;
 /** Interval between measurements of the broker's clock, in ms. */
-export const BROKER_CLOCK_REFRESH_MS = MINUTE_MS;
+export const BROKER_CLOCK_REFRESH_MS: number = MINUTE_MS;
 /** Maximum number of interned strings, before each device adds its own: far more than a fleet's versions. */
 export const INTERNED_TEXTS_MAX = 10_000;
 /**

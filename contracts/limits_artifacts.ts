@@ -21,12 +21,12 @@ export const FETCH_STARTS_MAX = 3;
  *
  * @deprecated Transfers are verified by SHA-256 alone. Kept for programs that import it.
  */
-export const LAST_MODIFIED_SETTLED_MS = MINUTE_MS;
+export const LAST_MODIFIED_SETTLED_MS: number = MINUTE_MS;
 
 // ---- OCI registries ----
 
 /** Maximum size of an OCI manifest or index, in bytes; an agent's is about 1 KB. */
-export const OCI_MANIFEST_MAX_BYTES = MIB;
+export const OCI_MANIFEST_MAX_BYTES: number = MIB;
 /** Maximum number of redirects per blob: from the registry to its storage, and from there to a mirror. */
 export const OCI_REDIRECTS_MAX = 3;
 /** Manifests that an index may list: one for each platform that a runtime knows of. */
@@ -72,6 +72,6 @@ export const PUSH_TIMEOUT_MS = 60 * MINUTE_MS;
 /** Maximum number of files per push: one for each architecture. */
 export const PUSH_FILES_MAX = 2;
 /** Maximum delay before `fleetctl` retries a request to a registry or host, in ms: a person is waiting. */
-export const FLEETCTL_REPEAT_MAX_MS = SECOND_MS;
+export const FLEETCTL_REPEAT_MAX_MS: number = SECOND_MS;
 /** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
 export const ARTIFACT_HEAD_BYTES = 256;

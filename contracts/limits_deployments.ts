@@ -93,7 +93,7 @@ export const REGISTRY_AUTH_MAX_BYTES = 64 * KIB;
 /** Maximum size of one line of the progress of a pull, in bytes. */
 export const PODMAN_PULL_LINE_MAX_BYTES = 64 * KIB;
 /** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */
-export const WORKLOAD_RESYNC_MS = MINUTE_MS;
+export const WORKLOAD_RESYNC_MS: number = MINUTE_MS;
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */
 export const WORKLOAD_SETTLE_MS = 5 * SECOND_MS;
 /**
@@ -102,7 +102,7 @@ export const WORKLOAD_SETTLE_MS = 5 * SECOND_MS;
  */
 export const CONTAINER_PROVEN_MS = 5 * SECOND_MS;
 /** Interval between checks of a new container that has yet to prove itself, in ms. */
-export const CONTAINER_LOOK_MS = SECOND_MS;
+export const CONTAINER_LOOK_MS: number = SECOND_MS;
 /**
  * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,
  * so there are only enough to get past a transient fault.
@@ -139,4 +139,4 @@ export const KEPT_WORKLOADS_MAX_BYTES = 4 * MIB;
 /** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
 export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 /** How long one read of a deployment is reused for the changes of all devices, in ms. */
-export const DEPLOYMENT_REREAD_MS = SECOND_MS;
+export const DEPLOYMENT_REREAD_MS: number = SECOND_MS;

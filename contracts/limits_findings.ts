@@ -21,18 +21,18 @@ export const SILENCE_URGENT_FOR_MS = 12 * HOUR_MS;
 /** Percentage of the fleet above which newly silent devices suggest a central cause. */
 export const FLEET_SILENT_PERCENT = 5;
 /** Time within which that part of the fleet must fall silent, in ms, so that everyday outages do not add up. */
-export const FLEET_SILENT_WINDOW_MS = HOUR_MS;
+export const FLEET_SILENT_WINDOW_MS: number = HOUR_MS;
 /** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
 export const SITE_SILENT_WINDOW_MS = 5 * MINUTE_MS;
 
 /** How far back a release's failures count as happening now, in ms. */
-export const RELEASE_FAILING_WINDOW_MS = HOUR_MS;
+export const RELEASE_FAILING_WINDOW_MS: number = HOUR_MS;
 /** Percentage of the attempts ended in that time above which failures are more than bad luck. */
 export const RELEASE_FAILING_PERCENT = 2;
 /** Devices quarantined in that time that make it urgent. It is low, because each one needs a visit. */
 export const QUARANTINED_URGENT_MIN = 2;
 /** How long online devices may wait for a release while none is upgrading, in ms. */
-export const RELEASE_STUCK_AFTER_MS = HOUR_MS;
+export const RELEASE_STUCK_AFTER_MS: number = HOUR_MS;
 
 /** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */
 export const REBOOT_OVERDUE_MS = 20 * MINUTE_MS;

@@ -9,7 +9,7 @@ const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 
 /** Interval between checks of how full the buckets are, in ms. Each costs one request per bucket. */
-export const BUCKET_CHECK_INTERVAL_MS = MINUTE_MS;
+export const BUCKET_CHECK_INTERVAL_MS: number = MINUTE_MS;
 /** Percentage of its size from which a bucket is crowded and swept at once. The rest takes the writes meanwhile. */
 export const BUCKET_CROWDED_PERCENT = 75;
 /** Bytes that the server stores beside a key and its value, roughly: framing, subject prefix and headers. */
@@ -38,7 +38,7 @@ export const DELETION_KEPT_MS = 21 * DAY_MS;
 /** Log states, and lines about malformed documents per window, that each device adds: one for each of its documents. */
 export const LOG_STATES_PER_DEVICE = 4;
 /** Time after which a document that is still written malformed is logged again, in ms. */
-export const MALFORMED_LOG_WINDOW_MS = DAY_MS;
+export const MALFORMED_LOG_WINDOW_MS: number = DAY_MS;
 /** Interned values that each device adds: it may have a deployment of its own, with a name and a UID. */
 export const INTERNED_TEXTS_PER_DEVICE = 2;
 /** Printed writes that observe mode remembers per device: its status, its attempts and a dozen deployments. */

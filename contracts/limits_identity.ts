@@ -27,7 +27,7 @@ export const CALLOUT_RECONNECT_MAX_MS = 250;
 /** Servers whose shared encryption key a callout keeps. A server has a new one after each start. */
 export const CALLOUT_SERVER_KEYS_MAX = 64;
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
-export const TOKEN_CLOCK_TOLERANCE_MS = MINUTE_MS;
+export const TOKEN_CLOCK_TOLERANCE_MS: number = MINUTE_MS;
 /** Interval between fetches of the issuer's keys, in ms: how long a withdrawn key stays valid. */
 export const ISSUER_KEYS_REFRESH_MS = 5 * MINUTE_MS;
 /** Shortest pause between those fetches, in ms: anyone can trigger one with an unknown key ID. */

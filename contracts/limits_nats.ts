@@ -52,7 +52,7 @@ export const CLUSTER_WATCH_HEARTBEAT_MS = 5 * SECOND_MS;
 /** Longest time that `fleetctl` repeats a read while a bucket has no leader, in ms. An election takes 4 to 9 s. */
 export const LEADER_WAIT_MS = 15 * SECOND_MS;
 /** First timeout of a request that may have gone to a dead server of a cluster, in ms: several slow round trips. */
-export const FAILOVER_TIMEOUT_MIN_MS = SECOND_MS;
+export const FAILOVER_TIMEOUT_MIN_MS: number = SECOND_MS;
 /** Pause before asking a cluster without a leader again, in ms: short compared with an election. */
 export const FAILOVER_PAUSE_MS = 250;
 /** Heartbeats that may be missed before a watch restarts. */
@@ -63,7 +63,7 @@ export const CONSUMER_IDLE_MS = 5 * SECOND_MS;
  * The same for a device, which may not delete its consumers, in ms. A stream that allows 1,000 consumers can then serve
  * up to 1,000 listings a second.
  */
-export const DEVICE_CONSUMER_IDLE_MS = SECOND_MS;
+export const DEVICE_CONSUMER_IDLE_MS: number = SECOND_MS;
 /** Longest time between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. */
 export const WATCH_REREAD_HEARTBEATS = 10;
 /** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
@@ -75,11 +75,11 @@ export const NOTICE_READS_MAX = 10;
 /** Keys that a device's watch reads one by one; for more, a consumer needs fewer round trips. */
 export const NOTICE_KEYS_MAX = 16;
 /** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
-export const CLOCK_JUMP_MS = SECOND_MS;
+export const CLOCK_JUMP_MS: number = SECOND_MS;
 /** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
 export const NATS_INFO_MAX_BYTES = 64 * KIB;
 /** Maximum size of a CA bundle, in bytes: four times a distribution's full bundle. */
-export const CA_BUNDLE_MAX_BYTES = MIB;
+export const CA_BUNDLE_MAX_BYTES: number = MIB;
 /** Maximum number of files read from a CA directory: four times what a distribution ships. */
 export const CA_FOLDER_FILES_MAX = 1_024;
 /** Maximum size of a file with a password, a token or NATS credentials, in bytes. */

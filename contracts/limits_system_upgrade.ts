@@ -60,7 +60,7 @@ export const APT_FETCH_TRIES_MAX = 4;
 /** Maximum size of one command's output, in bytes: a simulation of every package of a full desktop has 1 MiB. */
 export const APT_OUTPUT_MAX_BYTES = 4 * MIB;
 /** Interval between checks of the unit in which packages are changed, in ms. */
-export const UPGRADE_UNIT_POLL_MS = SECOND_MS;
+export const UPGRADE_UNIT_POLL_MS: number = SECOND_MS;
 /** Maximum number of requests to start the upgrade unit: one can get lost when the service manager is slow. */
 export const UNIT_STARTS_MAX = 5;
 /** Maximum size of the result that the unit leaves, in bytes. */

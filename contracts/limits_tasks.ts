@@ -11,7 +11,7 @@ const DAY_S = 24 * 60 * MINUTE_S;
 // ---- A run ----
 
 /** Shortest deadline of a run, in s: a device must get its intent, answer and send a heartbeat within it. */
-export const TASK_DEADLINE_MIN_S = MINUTE_S;
+export const TASK_DEADLINE_MIN_S: number = MINUTE_S;
 /** Longest deadline of a run, in s: a week; intents, plans and ledgers are kept for longer than it. */
 export const TASK_DEADLINE_MAX_S = 7 * DAY_S;
 
@@ -28,7 +28,7 @@ export const TASK_LEFT_OUT_DOCUMENTS_MAX = 64;
 /** Maximum size of a manifest or a chunk, in bytes: a chunk of the longest ids, with room for fields added later. */
 export const TASK_PLAN_MAX_BYTES = 192 * KIB;
 /** Bytes of plans that one device may need: dozens of kept runs over the whole fleet, at common lengths of ids. */
-export const TASK_PLAN_DEVICE_BYTES = KIB;
+export const TASK_PLAN_DEVICE_BYTES: number = KIB;
 
 // ---- Documents of system upgrades ----
 
@@ -58,7 +58,7 @@ export const COMMAND_NAME_MAX_CHARS = 256;
 /** Maximum size of the record of an ended run, in bytes: its spec at the limits of groups and labels. */
 export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
 /** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
-export const TASK_HISTORY_DEVICE_BYTES = KIB;
+export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
 
 // ---- Retention: always longer than a run can last ----
 

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type Decoded, decodeError, type Decoder, integer, list, object, optional, text } from "./codec.ts";
+import { decodeError, type Decoder, integer, list, object, optional, text } from "./codec.ts";
 import type { Architecture, BinaryForm } from "./formats.ts";
 import { OCI_INDEX_MANIFESTS_MAX, OCI_LAYERS_MAX, OCI_MEDIA_TYPE_MAX_CHARS } from "./limits.ts";
 import { isOciDigest } from "./oci_reference.ts";
@@ -48,15 +48,26 @@ const descriptorShape = {
   artifactType: optional(mediaType),
 };
 /** Decodes a descriptor. */
-export const ociDescriptor = object(descriptorShape);
+export const ociDescriptor: Decoder<OciDescriptor> = object(descriptorShape);
 /** A reference to a document or blob by digest and size. */
-export type OciDescriptor = Decoded<typeof ociDescriptor>;
+export type OciDescriptor = {
+  readonly mediaType: string;
+  readonly digest: string;
+  readonly size: number;
+  readonly artifactType?: string;
+};
 
 const platform = object({ architecture: word, os: word, variant: optional(word) });
 /** Decodes an entry of an index. */
-export const ociIndexEntry = object({ ...descriptorShape, platform: optional(platform) });
+export const ociIndexEntry: Decoder<OciIndexEntry> = object({ ...descriptorShape, platform: optional(platform) });
 /** An entry of an index. */
-export type OciIndexEntry = Decoded<typeof ociIndexEntry>;
+export type OciIndexEntry = {
+  readonly mediaType: string;
+  readonly digest: string;
+  readonly size: number;
+  readonly artifactType?: string;
+  readonly platform?: { readonly architecture: string; readonly os: string; readonly variant?: string };
+};
 
 /** Informational only: devices ignore annotations, and other tools may add their own. */
 const annotations = optional(object({
@@ -66,7 +77,7 @@ const annotations = optional(object({
 }));
 
 /** Decodes the members of an image manifest. */
-export const ociManifestShape = object({
+export const ociManifestShape: Decoder<OciManifest> = object({
   schemaVersion: integer(2, 2),
   artifactType: optional(mediaType),
   config: object({ mediaType }),
@@ -74,7 +85,17 @@ export const ociManifestShape = object({
   annotations,
 });
 /** An image manifest. */
-export type OciManifest = Decoded<typeof ociManifestShape>;
+export type OciManifest = {
+  readonly schemaVersion: number;
+  readonly artifactType?: string;
+  readonly config: { readonly mediaType: string };
+  readonly layers: OciDescriptor[];
+  readonly annotations?: {
+    readonly "org.opencontainers.image.version"?: string;
+    readonly "fleet.nationtech.io/arch"?: string;
+    readonly "fleet.nationtech.io/form"?: string;
+  };
+};
 const indexShape = object({
   schemaVersion: integer(2, 2),
   artifactType: optional(mediaType),

@@ -33,7 +33,7 @@ const DIGEST_REGEXP = /^sha256:[0-9a-f]{64}$/;
 
 const unanchored = ({ source }: RegExp) => source.slice(1, -1);
 /** A whole reference in Go's syntax, for the API server. It does not limit the port or the lengths of the parts. */
-export const OCI_REFERENCE_PATTERN = `^oci://(?i:${unanchored(HOST_REGEXP)})/${unanchored(REPOSITORY_REGEXP)}` +
+export const OCI_REFERENCE_PATTERN: string = `^oci://(?i:${unanchored(HOST_REGEXP)})/${unanchored(REPOSITORY_REGEXP)}` +
   `(?::${unanchored(TAG_REGEXP)}|@${unanchored(DIGEST_REGEXP)})$`;
 
 /** Whether a text is a SHA-256 digest as registries write it. */

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { type Decoded, decodeError, type Decoder, list, object, optional, refined } from "./codec.ts";
+import { decodeError, type Decoder, list, object, optional, refined } from "./codec.ts";
 import { groupName, labels } from "./formats.ts";
 import { GROUPS_MAX } from "./limits.ts";
 import { described, schemaOf, setSchema, withRules, withSchema } from "./schema.ts";
@@ -18,7 +18,7 @@ const selectedLabels = withRules(
 );
 
 /** Decodes a selector. `matchExpressions` is unsupported, and is kept only so that it can fail closed. */
-export const targetSelector = described(
+export const targetSelector: Decoder<TargetSelector> = described(
   "Selects among the devices of allowedGroups; {} selects them all.",
   object({
     matchLabels: described("A device must have all of these labels.", optional(selectedLabels)),
@@ -31,7 +31,7 @@ export const targetSelector = described(
   { "x-kubernetes-map-type": "atomic" },
 );
 /** A selector. */
-export type TargetSelector = Decoded<typeof targetSelector>;
+export type TargetSelector = { readonly matchLabels?: Record<string, string>; readonly matchExpressions?: unknown };
 
 const distinctGroups = refined(list(groupName, GROUPS_MAX, 1), (names, path) => {
   if (new Set(names).size !== names.length) throw decodeError(path, "names a group twice");

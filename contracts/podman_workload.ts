@@ -5,7 +5,6 @@
  */
 import {
   boundedJson,
-  type Decoded,
   decodeError,
   type Decoder,
   flag,
@@ -124,7 +123,7 @@ const volumeShape = object({
 });
 
 /** Decodes a volume: an existing path on the device (`bind`), or a named volume, created on demand. */
-export const volume = withRules(
+export const volume: Decoder<Volume> = withRules(
   refined(volumeShape, (value, path) => {
     const decode = value.type === "bind" ? containerPath : volumeName;
     decode(value.source, path === "" ? "source" : `${path}.source`);
@@ -135,18 +134,32 @@ export const volume = withRules(
     message: "source must be an absolute path for type bind, and a volume name for type named",
   },
 );
+/** A container's volume. */
+export type Volume = {
+  readonly type: "bind" | "named";
+  readonly source: string;
+  readonly target: string;
+  readonly readOnly?: boolean;
+};
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });
 /** Normalized to lower case, the only spelling that older agents accept. */
 const hostIp = refined(addressText, (address) => address.toLowerCase());
 
 /** Decodes one published port. */
-export const publishedPort = object({
+export const publishedPort: Decoder<PublishedPort> = object({
   containerPort: described("The port in the container.", integer(1, PORT_MAX)),
   hostPort: described("The port on the device.", integer(1, PORT_MAX)),
   protocol: described("The transport protocol. Default tcp.", optional(oneOf(["tcp", "udp", "sctp"]))),
   hostIp: described("The device address to listen on. Defaults to all.", optional(hostIp)),
 });
+/** A container's port that is published on the device. */
+export type PublishedPort = {
+  readonly containerPort: number;
+  readonly hostPort: number;
+  readonly protocol?: "tcp" | "udp" | "sctp";
+  readonly hostIp?: string;
+};
 
 /** Decodes a container's resource limits. */
 const containerLimits = object({
@@ -269,7 +282,7 @@ const checkedContainer = refined(containerShape, (container, path) => {
   return container;
 });
 /** Decodes one container of a deployment. */
-export const workloadContainer = withRules(checkedContainer, {
+export const workloadContainer: Decoder<WorkloadContainer> = withRules(checkedContainer, {
   rule:
     "!has(self.ports) || size(self.ports) == 0 || !has(self.networkMode) || !(self.networkMode in ['host', 'none'])",
   message: "ports cannot be published with networkMode host or none",
@@ -278,7 +291,30 @@ export const workloadContainer = withRules(checkedContainer, {
   message: "secrets must not set a variable that env sets",
 });
 /** One container of a deployment. */
-export type WorkloadContainer = Decoded<typeof workloadContainer>;
+export type WorkloadContainer = {
+  readonly name: string;
+  readonly image: string;
+  readonly pullPolicy?: (typeof PULL_POLICIES)[number];
+  readonly entrypoint?: string[];
+  readonly command?: string[];
+  readonly env?: Record<string, string>;
+  readonly ports?: PublishedPort[];
+  readonly volumes?: Volume[];
+  readonly user?: string;
+  readonly networkMode?: (typeof NETWORK_MODES)[number];
+  readonly restartPolicy?: RestartPolicy;
+  readonly stopTimeoutSeconds?: number;
+  readonly labels?: Record<string, string>;
+  readonly limits?: { readonly memoryMiB?: number; readonly cpuPercent?: number };
+  readonly healthCheck?: {
+    readonly command: string[];
+    readonly intervalSeconds?: number;
+    readonly timeoutSeconds?: number;
+    readonly retries?: number;
+    readonly startPeriodSeconds?: number;
+  };
+  readonly secrets?: { readonly name: string; readonly env?: string }[];
+};
 
 /** Index of the first duplicate. */
 function firstRepeated(items: readonly string[]): number | undefined {
@@ -309,9 +345,9 @@ const workload = refined(
   },
 );
 /** Decodes the workload of a deployment, which fits a desired-state entry. */
-export const podmanV0 = described(
+export const podmanV0: Decoder<PodmanV0> = described(
   `The workload, run by Podman. At most ${WORKLOAD_MAX_BYTES} bytes as JSON.`,
   boundedJson(workload, WORKLOAD_MAX_BYTES),
 );
 /** The workload of a deployment. */
-export type PodmanV0 = Decoded<typeof podmanV0>;
+export type PodmanV0 = { readonly containers: WorkloadContainer[] };

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { accepts, type Decoded, type Decoder, integer, list, object, oneOf, optional, text } from "./codec.ts";
+import { accepts, type Decoder, integer, list, object, oneOf, optional, type OptionalDecoder, text } from "./codec.ts";
 import { detail, instant, labels, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
 import { described, keyedBy } from "./schema.ts";
@@ -21,7 +21,7 @@ export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 export const IDENTITY_ANNOTATION = "fleet.nationtech.io/identity";
 
 /** Decodes the annotations that the fleet reads, and drops all others. */
-export const annotations = object({
+export const annotations: Decoder<Annotations> = object({
   [IDENTITY_ANNOTATION]: described(
     "Written by 'fleetctl export': the name, the original UID, and what to add to the generation.",
     optional(text({
@@ -33,10 +33,10 @@ export const annotations = object({
   ),
 });
 /** The annotations that the fleet reads. */
-export type Annotations = Decoded<typeof annotations>;
+export type Annotations = { readonly "fleet.nationtech.io/identity"?: string };
 
 /** Decodes the metadata of a stored resource. */
-export const storedMetadata = object({
+export const storedMetadata: Decoder<StoredMetadata> = object({
   name: described("Unique among the resources of its kind.", resourceName),
   labels: described("Keys and values that selectors match.", optional(labels)),
   annotations: described("Annotations of other tools are accepted, and ignored.", optional(annotations)),
@@ -46,13 +46,24 @@ export const storedMetadata = object({
   creationTimestamp: described("When the resource was created. Set by the store.", instant),
 });
 /** Metadata of a stored resource. */
-export type StoredMetadata = Decoded<typeof storedMetadata>;
+export type StoredMetadata = {
+  readonly name: string;
+  readonly labels?: Record<string, string>;
+  readonly annotations?: Annotations;
+  readonly uid: string;
+  readonly resourceVersion: string;
+  readonly generation: number;
+  readonly creationTimestamp: string;
+};
 
 /** Decodes the generation that a status or condition is about. */
-export const observedGeneration = described("The metadata.generation that this is based on.", optional(integer(0)));
+export const observedGeneration: OptionalDecoder<number> = described(
+  "The metadata.generation that this is based on.",
+  optional(integer(0)),
+);
 
 /** Decodes one condition. */
-export const condition = object({
+export const condition: Decoder<Condition> = object({
   type: described("What the condition is about, such as Ready.", reason),
   status: described("Whether it holds.", oneOf(["True", "False", "Unknown"])),
   reason: described("Why, as one word for scripts.", reason),
@@ -61,7 +72,14 @@ export const condition = object({
   observedGeneration,
 });
 /** One condition. */
-export type Condition = Decoded<typeof condition>;
+export type Condition = {
+  readonly type: string;
+  readonly status: "True" | "False" | "Unknown";
+  readonly reason: string;
+  readonly message: string;
+  readonly lastTransitionTime: string;
+  readonly observedGeneration?: number;
+};
 /** Decodes a list of conditions. */
 export const conditions: Decoder<Condition[]> = described(
   "What the operator has observed, one entry per type.",

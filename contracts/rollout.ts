@@ -3,11 +3,12 @@
  *
  * @module
  */
-import { type Decoded, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
 import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./limits.ts";
 import { described } from "./schema.ts";
 
+/** Newest schema version of {@link rolloutRecord}. */
 export const ROLLOUT_SCHEMA = 1;
 
 /** Why a release starts no more upgrades. If several canaries have a problem, the first reason in this list wins. */
@@ -20,6 +21,7 @@ export const HOLD_REASONS = [
   "NoCanaryOnline",
   "BrakeApplied",
 ] as const;
+/** One of {@link HOLD_REASONS}. */
 export type HoldReason = (typeof HOLD_REASONS)[number];
 
 const rolloutHold = object({
@@ -28,7 +30,13 @@ const rolloutHold = object({
   device: described("The first canary with this problem.", optional(deviceId)),
   message: described("What happened.", detail),
 });
-export type RolloutHold = Decoded<typeof rolloutHold>;
+/** Why a release is held. */
+export type RolloutHold = {
+  readonly id: string;
+  readonly reason: string;
+  readonly device?: string;
+  readonly message: string;
+};
 
 const shared = {
   identity: described("Digest of version, revision and artifact digests. A new one starts a new rollout.", sha256Hex),
@@ -44,30 +52,59 @@ const shared = {
 };
 
 /** Decodes `status.rollout` of a release. Its size does not depend on the fleet's. */
-export const rolloutStatus = object(shared);
-export type RolloutStatus = Decoded<typeof rolloutStatus>;
+export const rolloutStatus: Decoder<RolloutStatus> = object(shared);
+/** The summary of a rollout in a release's status. */
+export type RolloutStatus = {
+  readonly identity: string;
+  readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
+  readonly startedAt: string;
+  readonly openedAt?: string;
+  readonly canaries: number;
+  readonly canariesPassed: number;
+  readonly hold?: RolloutHold;
+};
 
 const canary = object({
   id: deviceId,
-  /** The agent process that was first seen running the version, and since when, by the broker's clock. */
   soak: optional(object({ process: integer(0), since: instant })),
 });
-export type Canary = Decoded<typeof canary>;
+/** A device that gets a release first. */
+export type Canary = {
+  readonly id: string;
+  /** The agent process that was first seen running the version, and since when, by the broker's clock. */
+  readonly soak?: { readonly process: number; readonly since: string };
+};
 
 /** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
-export const rolloutRecord = object({
+export const rolloutRecord: Decoder<RolloutRecord> = object({
   schema: integer(1, ROLLOUT_SCHEMA),
   releaseUid: uuid,
   ...shared,
-  /** The canaries that must pass. Empty once the rollout is open. */
   members: list(canary, ROLLOUT_CANARIES_MAX),
-  /** The devices that hold one of the `maxInFlight` slots. */
   inFlight: list(deviceId, IN_FLIGHT_MAX),
-  /** The release identities whose results the brake counts, newest last. */
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
-  /** When a hold was last acknowledged. The brake ignores earlier results. */
   proceededAt: optional(instant),
-  /** How many attempts had ended when the brake was last judged to apply. */
   brakedAfter: optional(integer(0)),
 });
-export type RolloutRecord = Decoded<typeof rolloutRecord>;
+/** The state of a rollout that operators share. */
+export type RolloutRecord = {
+  readonly schema: number;
+  readonly identity: string;
+  readonly rule: "Undecided" | "CanariesFirst" | "AllAtOnce" | "Unguarded";
+  readonly startedAt: string;
+  readonly openedAt?: string;
+  readonly canaries: number;
+  readonly canariesPassed: number;
+  readonly hold?: RolloutHold;
+  readonly releaseUid: string;
+  /** The canaries that must pass. Empty once the rollout is open. */
+  readonly members: Canary[];
+  /** The devices that hold one of the `maxInFlight` slots. */
+  readonly inFlight: string[];
+  /** The release identities whose results the brake counts, newest last. */
+  readonly attempted: string[];
+  /** When a hold was last acknowledged. The brake ignores earlier results. */
+  readonly proceededAt?: string;
+  /** How many attempts had ended when the brake was last judged to apply. */
+  readonly brakedAfter?: number;
+};

@@ -6,7 +6,6 @@
  */
 import {
   boundedJson,
-  type Decoded,
   decodeError,
   type Decoder,
   flag,
@@ -19,7 +18,7 @@ import {
   refined,
   text,
 } from "./codec.ts";
-import { FAILURE_CLASSES } from "./errors.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
 import {
   COMMAND_NAME_MAX_CHARS,
@@ -41,22 +40,30 @@ export const SYSTEM_UPGRADE_SCHEMA = 1;
 export const APT_FULL_UPGRADE_V1 = "AptFullUpgradeV1";
 
 /** Decodes the members of an attempt, without cross-field checks. */
-export const systemUpgradeAttemptShape = object({
+export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
   schema: integer(1),
-  /** Equal to the run's UID. */
   attemptId: uuid,
-  /** UID of the run. */
   runId: uuid,
-  /** The target device. */
   deviceId,
   operation: oneOf([APT_FULL_UPGRADE_V1]),
-  /** When the plan was made, by the broker's clock. */
   createdAt: instant,
-  /** The attempt must not be accepted from this time on. One that was already accepted continues. */
   expiresAt: instant,
 });
 /** An attempt of a system upgrade. */
-export type SystemUpgradeAttempt = Decoded<typeof systemUpgradeAttemptShape>;
+export type SystemUpgradeAttempt = {
+  readonly schema: number;
+  /** Equal to the run's UID. */
+  readonly attemptId: string;
+  /** UID of the run. */
+  readonly runId: string;
+  /** The target device. */
+  readonly deviceId: string;
+  readonly operation: string;
+  /** When the plan was made, by the broker's clock. */
+  readonly createdAt: string;
+  /** The attempt must not be accepted from this time on. One that was already accepted continues. */
+  readonly expiresAt: string;
+};
 
 /** Decodes an attempt of a system upgrade. Its digest is taken over the whole document as received. */
 export const systemUpgradeAttempt: Decoder<SystemUpgradeAttempt> = refined(
@@ -145,102 +152,150 @@ export const packageName: Decoder<string> = text({
 });
 
 /** Decodes a group of packages: the total count and the first few names. */
-export const packageGroup = object({ count: integer(0), names: list(packageName, PACKAGES_NAMED_MAX) });
+export const packageGroup: Decoder<PackageGroup> = object({
+  count: integer(0),
+  names: list(packageName, PACKAGES_NAMED_MAX),
+});
 /** A package count and the first few names. */
-export type PackageGroup = Decoded<typeof packageGroup>;
+export type PackageGroup = { readonly count: number; readonly names: string[] };
 
 /** Decodes what an upgrade has changed so far. */
-export const systemUpgradeSummary = object({
-  /** Packages whose version changed. */
+export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
   upgraded: optional(packageGroup),
-  /** Newly installed packages. */
   installed: optional(packageGroup),
   removed: optional(packageGroup),
-  /** Held, kept back or deferred by phasing. */
   kept: optional(packageGroup),
-  /** Bytes of the archives that were fetched. */
   downloadedBytes: optional(integer(0)),
-  /** Release of the running kernel. */
   kernelBefore: optional(shortText),
   kernelAfter: optional(shortText),
   bootIdBefore: optional(shortText),
   bootIdAfter: optional(shortText),
 });
 /** What an upgrade changed. */
-export type SystemUpgradeSummary = Decoded<typeof systemUpgradeSummary>;
+export type SystemUpgradeSummary = {
+  /** Packages whose version changed. */
+  readonly upgraded?: PackageGroup;
+  /** Newly installed packages. */
+  readonly installed?: PackageGroup;
+  readonly removed?: PackageGroup;
+  /** Held, kept back or deferred by phasing. */
+  readonly kept?: PackageGroup;
+  /** Bytes of the archives that were fetched. */
+  readonly downloadedBytes?: number;
+  /** Release of the running kernel. */
+  readonly kernelBefore?: string;
+  readonly kernelAfter?: string;
+  readonly bootIdBefore?: string;
+  readonly bootIdAfter?: string;
+};
 
 const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 /** Decodes a failed command's report, without the overall size limit. */
-export const commandReportShape = object({
-  /** The command with its verb, such as `apt-get update`. */
+export const commandReportShape: Decoder<CommandReport> = object({
   command: text({ what: "a command", maxChars: COMMAND_NAME_MAX_CHARS }),
   exitCode: optional(integer(0, 255)),
   signal: optional(shortText),
-  /** Whether it was killed for exceeding its timeout. */
   timedOut: optional(flag),
   durationMs: optional(integer(0)),
-  /** Last lines of output, oldest first. */
   lastLines: optional(list(outputLine, POST_MORTEM_LINES_MAX)),
 });
 /** The report of a failed command. */
-export type CommandReport = Decoded<typeof commandReportShape>;
+export type CommandReport = {
+  /** The command with its verb, such as `apt-get update`. */
+  readonly command: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  /** Whether it was killed for exceeding its timeout. */
+  readonly timedOut?: boolean;
+  readonly durationMs?: number;
+  /** Last lines of output, oldest first. */
+  readonly lastLines?: string[];
+};
 
 /** Decodes a failed command's report; at most 8 KiB as JSON. */
 export const commandReport: Decoder<CommandReport> = boundedJson(commandReportShape, COMMAND_REPORT_MAX_BYTES);
 
 /** Decodes one timestamped phase change. */
-export const systemUpgradeTransition = object({
+export const systemUpgradeTransition: Decoder<SystemUpgradeTransition> = object({
   phase: oneOf(SYSTEM_UPGRADE_PHASES),
   at: instant,
   code: optional(reason),
 });
 /** One timestamped phase change. */
-export type SystemUpgradeTransition = Decoded<typeof systemUpgradeTransition>;
+export type SystemUpgradeTransition = {
+  readonly phase: SystemUpgradePhase;
+  readonly at: string;
+  readonly code?: string;
+};
 
 /** Decodes the agent's record of the first heartbeat that the broker acknowledged after a successful upgrade. */
-export const firstHeartbeat = object({
-  /** The heartbeat's sequence number. */
+export const firstHeartbeat: Decoder<FirstHeartbeat> = object({
   sequence: integer(1),
-  /** The heartbeat's boot. */
   bootId: shortText,
-  /** By the device's clock, and informational: the operator uses the broker's receive time. */
   at: instant,
 });
 /** The agent's record of the first heartbeat after success. */
-export type FirstHeartbeat = Decoded<typeof firstHeartbeat>;
+export type FirstHeartbeat = {
+  /** The heartbeat's sequence number. */
+  readonly sequence: number;
+  /** The heartbeat's boot. */
+  readonly bootId: string;
+  /** By the device's clock, and informational: the operator uses the broker's receive time. */
+  readonly at: string;
+};
 
 /**
  * Decodes the status of a system upgrade. The updater owns everything except `firstHeartbeat`; the agent creates a
  * status only for an intent that never reached the updater.
  */
-export const systemUpgradeStatus = object({
+export const systemUpgradeStatus: Decoder<SystemUpgradeStatus> = object({
   schema: integer(1),
   attemptId: uuid,
   runId: uuid,
   deviceId,
-  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   attemptDigest: optional(sha256Hex),
   operation: optional(shortText),
   phase: oneOf(SYSTEM_UPGRADE_PHASES),
-  /** One of {@link SYSTEM_UPGRADE_REASONS}, or a reason added by a newer updater. */
   reason: optional(reason),
   failureClass: optional(oneOfOr(FAILURE_CLASSES, "internal")),
-  /** What it waits for. */
   detail: optional(detail),
-  /** The first cause of a failure. */
   error: optional(detail),
   startedAt: instant,
   updatedAt: instant,
-  /** When it ended. */
   completedAt: optional(instant),
   transitions: list(systemUpgradeTransition, TRANSITIONS_MAX),
   summary: optional(systemUpgradeSummary),
-  /** The command that failed. */
   failedCommand: optional(commandReport),
-  /** The systemd unit whose journal has the details. */
   journalUnit: optional(shortText),
-  /** Added by the agent after a success, which does not count without it. */
   firstHeartbeat: optional(firstHeartbeat),
 });
 /** The status of a system upgrade. */
-export type SystemUpgradeStatus = Decoded<typeof systemUpgradeStatus>;
+export type SystemUpgradeStatus = {
+  readonly schema: number;
+  readonly attemptId: string;
+  readonly runId: string;
+  readonly deviceId: string;
+  /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
+  readonly attemptDigest?: string;
+  readonly operation?: string;
+  readonly phase: SystemUpgradePhase;
+  /** One of {@link SYSTEM_UPGRADE_REASONS}, or a reason added by a newer updater. */
+  readonly reason?: string;
+  readonly failureClass?: FailureClass;
+  /** What it waits for. */
+  readonly detail?: string;
+  /** The first cause of a failure. */
+  readonly error?: string;
+  readonly startedAt: string;
+  readonly updatedAt: string;
+  /** When it ended. */
+  readonly completedAt?: string;
+  readonly transitions: SystemUpgradeTransition[];
+  readonly summary?: SystemUpgradeSummary;
+  /** The command that failed. */
+  readonly failedCommand?: CommandReport;
+  /** The systemd unit whose journal has the details. */
+  readonly journalUnit?: string;
+  /** Added by the agent after a success, which does not count without it. */
+  readonly firstHeartbeat?: FirstHeartbeat;
+};

@@ -5,9 +5,9 @@
  *
  * @module
  */
-import { type Decoded, decodeError, type Decoder, integer, list, object, oneOf, optional, refined } from "./codec.ts";
+import { decodeError, type Decoder, integer, list, object, oneOf, optional, refined } from "./codec.ts";
 import { detail, deviceId, instant, reason, resourceName, sha256Hex, shortText, uuid } from "./formats.ts";
-import { failureReasons, progressCurve } from "./history.ts";
+import { type FailureReason, failureReasons, progressCurve, type ProgressPoint } from "./history.ts";
 import {
   FLEET_SIZE_MAX,
   TASK_DEADLINE_MAX_S,
@@ -16,8 +16,8 @@ import {
   TASK_PLAN_CHUNK_DEVICES_MAX,
   TASK_PLAN_CHUNKS_MAX,
 } from "./limits.ts";
-import { allowedGroups, targetSelector } from "./placement.ts";
-import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
 
 /** The label that makes a device a canary in every run that targets it. */
@@ -53,7 +53,7 @@ export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
 };
 
 /** Decodes the spec of a run. */
-export const taskRunSpec = object({
+export const taskRunSpec: Decoder<TaskRunSpec> = object({
   allowedGroups,
   targetSelector,
   deadlineSeconds: described(
@@ -68,7 +68,12 @@ export const taskRunSpec = object({
   ),
 });
 /** The spec of a run. */
-export type TaskRunSpec = Decoded<typeof taskRunSpec>;
+export type TaskRunSpec = {
+  readonly allowedGroups: string[];
+  readonly targetSelector: TargetSelector;
+  readonly deadlineSeconds: number;
+  readonly systemUpgradeV1: Readonly<Record<never, never>>;
+};
 
 /** Phases of a run. */
 export const TASK_RUN_PHASES = ["Planning", "Running", "Complete", "Failed"] as const;
@@ -109,7 +114,7 @@ export function isTerminalRun(phase: TaskRunPhase): boolean {
 }
 
 /** Decodes the status of a run: counts and one bounded error, never a list of devices. */
-export const taskRunStatus = object({
+export const taskRunStatus: Decoder<TaskRunStatus> = object({
   phase: described("How far the run has come. Complete and Failed are final.", oneOf(TASK_RUN_PHASES)),
   reason: described("Why it is in this phase.", optional(oneOf(TASK_RUN_REASONS))),
   targets: described("Devices of the frozen plan, canaries included.", integer(0)),
@@ -126,7 +131,22 @@ export const taskRunStatus = object({
   observedGeneration,
 });
 /** The status of a run. */
-export type TaskRunStatus = Decoded<typeof taskRunStatus>;
+export type TaskRunStatus = {
+  readonly phase: TaskRunPhase;
+  readonly reason?: TaskRunReason;
+  readonly targets: number;
+  readonly canaries: number;
+  readonly released: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly incapable: number;
+  readonly startedAt?: string;
+  readonly expiresAt?: string;
+  readonly completedAt?: string;
+  readonly lastError?: string;
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
 
 /** A stored run. */
 export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
@@ -135,48 +155,69 @@ export type TaskRun = StoredResource<"TaskRun", TaskRunSpec, TaskRunStatus>;
 export const TASK_PLAN_SCHEMA = 1;
 
 /** Decodes a chunk of a plan: some of its devices, by wave. */
-export const taskPlanChunk = object({
+export const taskPlanChunk: Decoder<TaskPlanChunk> = object({
   schema: integer(1),
-  /** UID of the run. */
   runId: uuid,
-  /** Nonce of the planner that wrote it. */
   nonce: uuid,
-  /** Zero-based. */
   index: integer(0, TASK_PLAN_CHUNKS_MAX - 1),
-  /** Devices that are released first. */
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
-  /** All other devices. */
   others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
 });
 /** A chunk of a plan. */
-export type TaskPlanChunk = Decoded<typeof taskPlanChunk>;
+export type TaskPlanChunk = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** Nonce of the planner that wrote it. */
+  readonly nonce: string;
+  /** Zero-based. */
+  readonly index: number;
+  /** Devices that are released first. */
+  readonly canaries: string[];
+  /** All other devices. */
+  readonly others: string[];
+};
 
 /** Decodes the members of a manifest, without cross-field checks. */
-export const taskPlanManifestShape = object({
+export const taskPlanManifestShape: Decoder<TaskPlanManifest> = object({
   schema: integer(1),
-  /** UID of the run. */
   runId: uuid,
-  /** The run's name, spec and creation time, copied for its history record in case it is deleted. */
   name: resourceName,
   spec: taskRunSpec,
   runCreatedAt: instant,
-  /** Identifies this plan's chunks; those of other planners are ignored and expire. */
   nonce: uuid,
   operation: shortText,
-  /** Devices of the plan, canaries included. */
   targets: integer(1, FLEET_SIZE_MAX),
   canaries: integer(0, FLEET_SIZE_MAX),
-  /** Matching devices that were left out. */
   incapable: integer(0),
-  /** SHA-256 over the bytes of each chunk, in order. */
   chunks: list(sha256Hex, TASK_PLAN_CHUNKS_MAX, 1),
-  /** When the plan was made, by the broker's clock. */
   createdAt: instant,
-  /** The run's creation time plus its deadline, copied into every attempt. */
   expiresAt: instant,
 });
 /** The manifest of a plan. */
-export type TaskPlanManifest = Decoded<typeof taskPlanManifestShape>;
+export type TaskPlanManifest = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** The run's name, spec and creation time, copied for its history record in case it is deleted. */
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  readonly runCreatedAt: string;
+  /** Identifies this plan's chunks; those of other planners are ignored and expire. */
+  readonly nonce: string;
+  readonly operation: string;
+  /** Devices of the plan, canaries included. */
+  readonly targets: number;
+  readonly canaries: number;
+  /** Matching devices that were left out. */
+  readonly incapable: number;
+  /** SHA-256 over the bytes of each chunk, in order. */
+  readonly chunks: string[];
+  /** When the plan was made, by the broker's clock. */
+  readonly createdAt: string;
+  /** The run's creation time plus its deadline, copied into every attempt. */
+  readonly expiresAt: string;
+};
 
 /** Decodes the manifest of a plan. */
 export const taskPlanManifest: Decoder<TaskPlanManifest> = refined(taskPlanManifestShape, (manifest, path) => {
@@ -204,36 +245,44 @@ export const LEFT_OUT_REASONS = [
 export type LeftOutReason = (typeof LEFT_OUT_REASONS)[number];
 
 /** Decodes a list of matching devices that are not targets. Each document covers one reason. */
-export const taskLeftOut = object({
+export const taskLeftOut: Decoder<TaskLeftOut> = object({
   schema: integer(1),
-  /** UID of the run. */
   runId: uuid,
-  /** Nonce of the planner that wrote it. */
   nonce: uuid,
-  /** Zero-based. */
   index: integer(0, TASK_LEFT_OUT_DOCUMENTS_MAX - 1),
-  /** The number of documents with this nonce. */
   documents: integer(1, TASK_LEFT_OUT_DOCUMENTS_MAX),
-  /** One of {@link LEFT_OUT_REASONS}, or a reason added by a newer operator. */
   reason,
-  /** Devices labelled as canaries. */
   canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
-  /** All other devices. */
   others: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
 });
 /** A list of devices that were left out. */
-export type TaskLeftOut = Decoded<typeof taskLeftOut>;
+export type TaskLeftOut = {
+  readonly schema: number;
+  /** UID of the run. */
+  readonly runId: string;
+  /** Nonce of the planner that wrote it. */
+  readonly nonce: string;
+  /** Zero-based. */
+  readonly index: number;
+  /** The number of documents with this nonce. */
+  readonly documents: number;
+  /** One of {@link LEFT_OUT_REASONS}, or a reason added by a newer operator. */
+  readonly reason: string;
+  /** Devices labelled as canaries. */
+  readonly canaries: string[];
+  /** All other devices. */
+  readonly others: string[];
+};
 
 /** Why a run is over: its status reason, or `Deleted` if it was deleted before it ended. */
 export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
 
 /** Decodes the history record of a run that has ended or was deleted. */
-export const taskHistoryRecord = object({
+export const taskHistoryRecord: Decoder<TaskHistoryRecord> = object({
   schema: integer(1),
   runId: uuid,
   name: resourceName,
   spec: taskRunSpec,
-  /** The phase in which it ended, or was deleted. */
   phase: oneOf(TASK_RUN_PHASES),
   reason: oneOf(TASK_HISTORY_REASONS),
   targets: integer(0),
@@ -242,18 +291,41 @@ export const taskHistoryRecord = object({
   succeeded: integer(0),
   failed: integer(0),
   incapable: integer(0),
-  /** Results that arrived after the run ended, and did not affect its outcome. */
   lateSucceeded: integer(0),
   lateFailed: integer(0),
   createdAt: instant,
   startedAt: optional(instant),
   expiresAt: instant,
-  /** When it ended, or was found deleted. */
   completedAt: instant,
   lastError: optional(detail),
-  /** Both are absent for a run without a plan, and in the records of older operators. */
   reasons: optional(failureReasons),
   progress: optional(progressCurve),
 });
 /** The history record of a run. */
-export type TaskHistoryRecord = Decoded<typeof taskHistoryRecord>;
+export type TaskHistoryRecord = {
+  readonly schema: number;
+  readonly runId: string;
+  readonly name: string;
+  readonly spec: TaskRunSpec;
+  /** The phase in which it ended, or was deleted. */
+  readonly phase: TaskRunPhase;
+  readonly reason: (typeof TASK_HISTORY_REASONS)[number];
+  readonly targets: number;
+  readonly canaries: number;
+  readonly released: number;
+  readonly succeeded: number;
+  readonly failed: number;
+  readonly incapable: number;
+  /** Results that arrived after the run ended, and did not affect its outcome. */
+  readonly lateSucceeded: number;
+  readonly lateFailed: number;
+  readonly createdAt: string;
+  readonly startedAt?: string;
+  readonly expiresAt: string;
+  /** When it ended, or was found deleted. */
+  readonly completedAt: string;
+  readonly lastError?: string;
+  /** Both are absent for a run without a plan, and in the records of older operators. */
+  readonly reasons?: FailureReason[];
+  readonly progress?: ProgressPoint[];
+};

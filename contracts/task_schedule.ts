@@ -3,12 +3,12 @@
  *
  * @module
  */
-import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined, text } from "./codec.ts";
+import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined, text } from "./codec.ts";
 import { detail, instant, reason, resourceName, shortText } from "./formats.ts";
 import { CRON_MAX_CHARS } from "./limits.ts";
-import { conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described, withRules } from "./schema.ts";
-import { TASK_RUN_PHASES, taskRunSpec } from "./task_run.ts";
+import { TASK_RUN_PHASES, type TaskRunSpec, taskRunSpec } from "./task_run.ts";
 
 /** The label on a run that holds the UID of the schedule that created it. */
 export const SCHEDULE_UID_LABEL = "fleet.nationtech.io/schedule-uid";
@@ -71,7 +71,7 @@ const forms = object({
 });
 
 /** Decodes when a schedule fires, in exactly one of four forms. */
-export const recurrence = withRules(
+export const recurrence: Decoder<Recurrence> = withRules(
   refined(forms, (given, path) => {
     if (Object.keys(given).length !== 1) throw decodeError(path, ONE_FORM);
     return given;
@@ -82,10 +82,15 @@ export const recurrence = withRules(
   },
 );
 /** When a schedule fires. */
-export type Recurrence = Decoded<typeof recurrence>;
+export type Recurrence = {
+  readonly daily?: { readonly at: string };
+  readonly weekly?: { readonly day: (typeof WEEKDAYS)[number]; readonly at: string };
+  readonly yearly?: { readonly month: number; readonly day: number; readonly at: string };
+  readonly cron?: string;
+};
 
 /** Decodes the spec of a schedule. */
-export const taskScheduleSpec = object({
+export const taskScheduleSpec: Decoder<TaskScheduleSpec> = object({
   schedule: described("When it fires, in UTC.", recurrence, {
     "x-kubernetes-map-type": "atomic",
   }),
@@ -94,7 +99,12 @@ export const taskScheduleSpec = object({
   runRequestedAt: described("Asks for one extra run at this time, even while suspended.", optional(instant)),
 });
 /** The spec of a schedule. */
-export type TaskScheduleSpec = Decoded<typeof taskScheduleSpec>;
+export type TaskScheduleSpec = {
+  readonly schedule: Recurrence;
+  readonly template: TaskRunSpec;
+  readonly suspend?: boolean;
+  readonly runRequestedAt?: string;
+};
 
 /** Why a tick or a request got no run. */
 export const SKIP_REASONS = ["RunActive", "Suspended", "TooLate"] as const;
@@ -124,7 +134,7 @@ const lastSkipped = object({
 });
 
 /** Decodes the status of a schedule. */
-export const taskScheduleStatus = object({
+export const taskScheduleStatus: Decoder<TaskScheduleStatus> = object({
   cron: described("The schedule as a cron expression. Absent if it is not accepted.", optional(shortText)),
   since: described("When that expression took effect. Earlier ticks never run.", optional(instant)),
   lastTick: described("The latest tick that was run or skipped.", optional(instant)),
@@ -137,7 +147,31 @@ export const taskScheduleStatus = object({
   observedGeneration,
 });
 /** The status of a schedule. */
-export type TaskScheduleStatus = Decoded<typeof taskScheduleStatus>;
+export type TaskScheduleStatus = {
+  readonly cron?: string;
+  readonly since?: string;
+  readonly lastTick?: string;
+  readonly lastRequest?: string;
+  readonly nextTick?: string;
+  readonly claim?: { readonly dueAt: string; readonly manual: boolean; readonly expiresAt: string };
+  readonly lastRun?: {
+    readonly dueAt: string;
+    readonly manual: boolean;
+    readonly name: string;
+    readonly phase: "Planning" | "Running" | "Complete" | "Failed" | "Deleted";
+    readonly reason?: string;
+    readonly expiresAt: string;
+    readonly completedAt?: string;
+  };
+  readonly lastSkipped?: {
+    readonly dueAt: string;
+    readonly manual: boolean;
+    readonly reason: string;
+    readonly message: string;
+  };
+  readonly conditions?: Condition[];
+  readonly observedGeneration?: number;
+};
 
 /** A stored schedule. */
 export type TaskSchedule = StoredResource<"TaskSchedule", TaskScheduleSpec, TaskScheduleStatus>;

@@ -5,23 +5,19 @@
  *
  * @module
  */
-import { AGENT_UPGRADE_SCHEMA, agentUpgradeAttempt, agentUpgradeStatus, UPGRADE_PHASES } from "./agent_upgrade.ts";
 import {
-  type Decoded,
-  decodeError,
-  type Decoder,
-  flag,
-  integer,
-  list,
-  nullable,
-  object,
-  oneOf,
-  oneOfOr,
-  optional,
-} from "./codec.ts";
-import { FAILURE_CLASSES } from "./errors.ts";
+  AGENT_UPGRADE_SCHEMA,
+  type AgentUpgradeAttempt,
+  agentUpgradeAttempt,
+  type AgentUpgradeStatus,
+  agentUpgradeStatus,
+  UPGRADE_PHASES,
+  type UpgradePhase,
+} from "./agent_upgrade.ts";
+import { decodeError, type Decoder, flag, integer, list, nullable, object, oneOf, oneOfOr, optional } from "./codec.ts";
+import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
-import { deviceHold } from "./hold.ts";
+import { type DeviceHold, deviceHold } from "./hold.ts";
 import { CAPABILITIES_MAX } from "./limits.ts";
 import {
   SYSTEM_UPGRADE_SCHEMA,
@@ -99,7 +95,7 @@ export type UpdaterRequest =
   | { readonly request: "status" }
   | {
     readonly request: "upgrade";
-    readonly attempt: Decoded<typeof agentUpgradeAttempt>;
+    readonly attempt: AgentUpgradeAttempt;
     readonly document: unknown;
     /** Version of the requesting agent, if it sent one. */
     readonly agentVersion?: string;
@@ -142,7 +138,7 @@ function checkSchema(schema: number, newest: number): void {
 }
 
 /** Decodes the part of the journal that a starting agent needs. */
-export const transactionView = object({
+export const transactionView: Decoder<TransactionView> = object({
   phase: oneOf(DURABLE_PHASES),
   attemptId: uuid,
   attemptDigest: sha256Hex,
@@ -152,51 +148,76 @@ export const transactionView = object({
   status: agentUpgradeStatus,
 });
 /** The part of the journal that a starting agent needs. */
-export type TransactionView = Decoded<typeof transactionView>;
+export type TransactionView = {
+  readonly phase: DurablePhase;
+  readonly attemptId: string;
+  readonly attemptDigest: string;
+  readonly targetVersion: string;
+  readonly targetPath: string;
+  readonly previousPath: string;
+  readonly status: AgentUpgradeStatus;
+};
 
 /** Decodes the updater's state, returned for `status` and at the end of `upgrade`. */
-export const updaterState = object({
-  /** The updater's own version. */
+export const updaterState: Decoder<UpdaterState> = object({
   updaterVersion: version,
-  /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`. */
   capabilities: list(shortText, CAPABILITIES_MAX),
-  /** Whether a new attempt of either kind would be refused as busy. */
   busy: flag,
-  /** Whether every new attempt is refused until root repairs the device. */
   quarantined: flag,
-  /** Null when there has been no transaction. */
   transaction: nullable(transactionView),
+  systemUpgrade: optional(systemUpgradeStatus),
+  ledgerProblem: optional(detail),
+  linkProblem: optional(detail),
+  journalProblem: optional(detail),
+  hold: optional(deviceHold),
+});
+/** The updater's state. */
+export type UpdaterState = {
+  /** The updater's own version. */
+  readonly updaterVersion: string;
+  /** What this updater can do: `https`, `oci`, `AptFullUpgradeV1`. */
+  readonly capabilities: string[];
+  /** Whether a new attempt of either kind would be refused as busy. */
+  readonly busy: boolean;
+  /** Whether every new attempt is refused until root repairs the device. */
+  readonly quarantined: boolean;
+  /** Null when there has been no transaction. */
+  readonly transaction: TransactionView | null;
   /**
    * The current or most recently accepted system upgrade; absent if there was none or the updater does not support
    * them.
    */
-  systemUpgrade: optional(systemUpgradeStatus),
+  readonly systemUpgrade?: SystemUpgradeStatus;
   /** Why the ledger cannot be trusted. System upgrades are refused until root repairs it. */
-  ledgerProblem: optional(detail),
+  readonly ledgerProblem?: string;
   /** Why no attempt can begin until root corrects the link that selects the agent. */
-  linkProblem: optional(detail),
+  readonly linkProblem?: string;
   /** Why no attempt can begin until the journal can be written again, as on a disk that went read-only. */
-  journalProblem: optional(detail),
+  readonly journalProblem?: string;
   /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
-  hold: optional(deviceHold),
-});
-/** The updater's state. */
-export type UpdaterState = Decoded<typeof updaterState>;
+  readonly hold?: DeviceHold;
+};
 
 /** Decodes a refusal. */
-export const updaterRefusal = object({
+export const updaterRefusal: Decoder<UpdaterRefusal> = object({
   code: oneOfOr(UPDATER_ERROR_CODES, "E_INTERNAL"),
   message: detail,
   field: optional(shortText),
   failureClass: oneOfOr(FAILURE_CLASSES, "internal"),
-  /** Whether the same request may succeed later. */
   retryable: flag,
 });
 /** A refusal. */
-export type UpdaterRefusal = Decoded<typeof updaterRefusal>;
+export type UpdaterRefusal = {
+  readonly code: UpdaterErrorCode;
+  readonly message: string;
+  readonly field?: string;
+  readonly failureClass: FailureClass;
+  /** Whether the same request may succeed later. */
+  readonly retryable: boolean;
+};
 
 /** Decodes the outcome of an earlier attempt. */
-export const attemptOutcome = object({
+export const attemptOutcome: Decoder<AttemptOutcome> = object({
   attemptId: uuid,
   attemptDigest: sha256Hex,
   phase: oneOf(UPGRADE_PHASES),
@@ -204,7 +225,13 @@ export const attemptOutcome = object({
   at: instant,
 });
 /** The outcome of an earlier attempt. */
-export type AttemptOutcome = Decoded<typeof attemptOutcome>;
+export type AttemptOutcome = {
+  readonly attemptId: string;
+  readonly attemptDigest: string;
+  readonly phase: UpgradePhase;
+  readonly reason?: string;
+  readonly at: string;
+};
 
 const answered = object({ protocol: integer(1), ok: flag });
 const success = object({

@@ -1,0 +1,8 @@
+/**
+ * SHA-256 of documents (as canonical JSON), streams and files. Runs on Deno and Node.
+ *
+ * @module
+ */
+export * from "../../contracts/canonical_json.ts";
+export * from "../../contracts/digest.ts";
+export * from "../sha256_stream.ts";

@@ -1,0 +1,8 @@
+/**
+ * A checksummed document that detects a torn or altered file. Runs on Deno and Node.
+ *
+ * Describe its body with the decoders of `/contracts`, and write it with `replaceFile` of `/durable`.
+ *
+ * @module
+ */
+export * from "../durable/journal_codec.ts";

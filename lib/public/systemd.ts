@@ -1,0 +1,7 @@
+/**
+ * Deno only, with `--unstable-net`: both ends of sd_notify(3). On Node, only encoding and decoding work.
+ *
+ * @module
+ */
+export { decodeNotification, encodeNotification, type Notification } from "../systemd/notification.ts";
+export * from "../systemd/notify.ts";

@@ -1,0 +1,43 @@
+/** The compiler misses a field that only the decoder has, and an optional one that only the type has. */
+import { assert, assertEquals } from "@std/assert";
+import * as library from "../../mod.ts";
+
+/** The part of `deno doc --json` that is needed here. */
+type DocType =
+  | { kind: "typeRef"; value: { typeName: string; typeParams?: DocType[] } }
+  | { kind: "typeLiteral"; value: { properties: { name: string; optional?: boolean; tsType: DocType }[] } }
+  | { kind: "array"; value: DocType }
+  | { kind: "keyword" };
+type DocSymbol = { name: string; declarations: { def?: { tsType?: DocType } }[] };
+
+Deno.test("every exported decoder has exactly the fields of its declared type", async () => {
+  const args = ["doc", "--json", import.meta.resolve("../../mod.ts")];
+  const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
+  const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecoder().decode(stdout)).nodes;
+  const symbols = Object.values(nodes).flatMap((node) => node.symbols);
+  const types = new Map(symbols.map(({ name, declarations }) => [name, declarations[0]?.def?.tsType]));
+  const compared: string[] = [];
+
+  function compare(path: string, decoder: unknown, type: DocType | undefined): void {
+    if (typeof decoder !== "function") return;
+    const structure = library.structureOf(decoder as library.Decoder<unknown>);
+    if (type?.kind === "typeRef") {
+      const { typeName, typeParams } = type.value;
+      compare(path, decoder, typeName === "Decoder" ? typeParams?.[0] : types.get(typeName));
+    } else if (type?.kind === "array" && structure?.kind === "list") {
+      compare(`${path}[]`, structure.item, type.value);
+    } else if (type?.kind === "typeLiteral" && structure?.kind === "object") {
+      const { properties } = type.value;
+      assertEquals(
+        Object.fromEntries(properties.map(({ name, optional = false }) => [name, optional])),
+        Object.fromEntries(Object.entries(structure.members).map(([name, field]) => [name, library.isOptional(field)])),
+        `${path}: the type and the decoder differ in their fields, or in which are optional`,
+      );
+      compared.push(path);
+      for (const { name, tsType } of properties) compare(`${path}.${name}`, structure.members[name], tsType);
+    }
+  }
+
+  for (const [name, value] of Object.entries(library)) compare(name, value, types.get(name));
+  assert(compared.includes("podmanV0.containers[].healthCheck"), "the output of deno doc has changed");
+});
