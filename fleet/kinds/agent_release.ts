@@ -43,6 +43,7 @@ import {
   NAME_COLUMN,
   NO_STATUS_ADVICE,
   NOT_ACCEPTED_ADVICE,
+  placementColumns,
   placementFields,
   placementWarnings,
   type ResourceRow,
@@ -93,6 +94,10 @@ spec:
       cell: ({ status, replaced: counts = status }) => toned(counts && problemText(counts), "bad"),
     },
     ageColumn(nowMs),
+  ],
+  wideColumns: [
+    { title: "ARCH", cell: ({ spec }) => [...new Set(spec.artifacts.map(({ arch }) => arch))].join(",") },
+    ...placementColumns(({ spec }: AgentRelease) => spec),
   ],
   loadRows,
   describe,

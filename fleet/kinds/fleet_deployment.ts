@@ -40,6 +40,7 @@ import {
   NAME_COLUMN,
   NO_STATUS_ADVICE,
   NOT_ACCEPTED_ADVICE,
+  placementColumns,
   placementFields,
   placementWarnings,
 } from "./kind.ts";
@@ -75,6 +76,10 @@ spec:
     numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
     LAST_ERROR_COLUMN,
     ageColumn(nowMs),
+  ],
+  wideColumns: [
+    { title: "IMAGES", cell: ({ spec }) => spec.podmanV0?.containers.map(({ image }) => image).join(",") },
+    ...placementColumns(({ spec }: FleetDeployment) => spec),
   ],
   describe,
 };

@@ -87,6 +87,8 @@ export interface KindDefinition<R extends Resource> {
 
   // Display.
   readonly columns: (nowMs: number) => readonly Column<ResourceRow<R>>[];
+  /** What `-o wide` adds. */
+  readonly wideColumns: readonly Column<R>[];
   /** Needed only if the columns show more than the stored resource. */
   readonly loadRows?: (resources: readonly R[], fleet: FleetAccess) => Promise<LoadedRows<R>>;
   readonly listWarnings?: (resources: readonly R[]) => string[];
@@ -100,6 +102,20 @@ export const LAST_ERROR_COLUMN: Column<{ readonly status?: { readonly lastError?
   cuttable: true,
   cell: ({ status }) => toned(status?.lastError, "bad"),
 };
+
+export const LABELS_COLUMN: Column<Resource> = {
+  title: "LABELS",
+  cell: ({ metadata }) => joined(labelPairs(metadata.labels), ","),
+};
+
+export function placementColumns<R>(ruleOf: (resource: R) => PlacementRule): Column<R>[] {
+  const selector = ({ targetSelector: { matchExpressions, matchLabels } }: PlacementRule) =>
+    matchExpressions === undefined ? joined(labelPairs(matchLabels), ",") : toned("unsupported", "bad");
+  return [
+    { title: "GROUPS", cell: (resource) => ruleOf(resource).allowedGroups.join(",") },
+    { title: "SELECTOR", cell: (resource) => selector(ruleOf(resource)) },
+  ];
+}
 
 export function ageColumn(nowMs: number): Column<Resource> {
   return { title: "AGE", cell: ({ metadata }) => ageOf(metadata.creationTimestamp, nowMs) };
@@ -158,6 +174,6 @@ export function checkPlacementStep({ targetSelector }: PlacementRule): string {
   return `compare allowedGroups and targetSelector with the devices: fleetctl get devices${flags}`;
 }
 
-function labelPairs(labels: Labels = {}): string[] {
+export function labelPairs(labels: Labels = {}): string[] {
   return Object.entries(labels).map(([label, value]) => `${label}=${value}`);
 }

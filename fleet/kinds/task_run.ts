@@ -26,6 +26,7 @@ import {
   metadataFields,
   NAME_COLUMN,
   NO_STATUS_ADVICE,
+  placementColumns,
   placementFields,
   placementWarnings,
 } from "./kind.ts";
@@ -61,6 +62,7 @@ spec:                                         # starts immediately, and cannot b
     LAST_ERROR_COLUMN,
     ageColumn(nowMs),
   ],
+  wideColumns: placementColumns(({ spec }) => spec),
   describe,
 };
 

@@ -24,6 +24,7 @@ import {
   NAME_COLUMN,
   NO_STATUS_ADVICE,
   NOT_ACCEPTED_ADVICE,
+  placementColumns,
   placementFields,
   placementWarnings,
 } from "./kind.ts";
@@ -74,6 +75,7 @@ spec:
     },
     ageColumn(nowMs),
   ],
+  wideColumns: placementColumns(({ spec }) => spec.template),
   describe,
 };
 

@@ -7,12 +7,12 @@ import { Argument, type Command, InvalidArgumentError, Option } from "commander"
 import { isFleetError } from "../../contracts/errors.ts";
 import { labels } from "../../contracts/formats.ts";
 import { COMMAND_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
-import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../../fleet/kinds/registry.ts";
 import { nearestName } from "../manifest/nearest_name.ts";
-import { OUTPUT_FORMATS, type OutputFormat } from "../render/output.ts";
+import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "../render/output.ts";
 
 export interface Target<K extends ResourceKind = ResourceKind> {
   readonly kind: K;
@@ -27,6 +27,12 @@ export interface ListOptions extends OutputOptions {
   readonly selector: Labels;
 }
 
+export interface TableOptions extends ListOptions {
+  readonly showLabels?: boolean;
+  /** Default true. */
+  readonly headers?: boolean;
+}
+
 /** The options of {@link addDevicesCommand}. */
 export interface DevicesOptions extends ListOptions {
   readonly name: string;
@@ -34,7 +40,16 @@ export interface DevicesOptions extends ListOptions {
 }
 
 export function outputOption(formats: readonly OutputFormat[] = OUTPUT_FORMATS): Option {
-  return new Option("-o, --output <format>", "output format").choices(formats).default("table");
+  return new Option("-o, --output <format>", "output format").choices(formats).default("table").argParser((text) => {
+    const format = withoutEquals(text);
+    if (formats.includes(JSONPATH) && jsonPrinter(format) || formats.some((known) => known === format)) return format;
+    throw new InvalidArgumentError(`Allowed choices are ${formats.join(", ")}.`);
+  });
+}
+
+/** kubectl accepts `-o=json`, whose `=` Commander leaves in the value. */
+function withoutEquals(text: string): string {
+  return text.replace(/^=/, "");
 }
 
 export function selectorOption(): Option {
@@ -69,10 +84,11 @@ export function parseTimeout(command: Command, value: string): number {
 
 const UNITS_S: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };
 
-/** Parses `90m`, `6h`, `2d` or plain seconds; null for anything else. */
+/** Parses `90m`, `1h30m`, `2d` or plain seconds; null for anything else. */
 export function parseSpanSeconds(text: string): number | null {
-  const [, digits, unit = ""] = /^(\d{1,9})([smhd]?)$/.exec(text) ?? [];
-  return digits === undefined ? null : Number(digits) * (UNITS_S[unit] ?? 1);
+  if (!/^(?:\d{1,9}|(?:\d{1,9}[smhd])+)$/.test(text)) return null;
+  const parts = [...text.matchAll(/(\d+)(\D?)/g)];
+  return parts.reduce((sum, [, digits, unit = ""]) => sum + Number(digits) * (UNITS_S[unit] ?? 1), 0);
 }
 
 function parsePhase(value: string, phases: readonly string[]): string {
@@ -83,10 +99,9 @@ function parsePhase(value: string, phases: readonly string[]): string {
 
 function parseSelector(text: string, previous: Labels): Labels {
   const selector = new Map(Object.entries(previous));
-  for (const pair of text.split(",")) {
-    const at = pair.indexOf("=");
-    if (at < 1) throw new InvalidArgumentError("Expected label=value.");
-    const [label, value] = [pair.slice(0, at), pair.slice(at + 1)];
+  for (const pair of withoutEquals(text).split(",")) {
+    const [, label, value = ""] = /^([^=!]+)==?(.*)$/.exec(pair) ?? [];
+    if (label === undefined) throw new InvalidArgumentError("Expected label=value; only equality is supported.");
     if ((selector.get(label) ?? value) !== value) throw new InvalidArgumentError(`Label ${label} has two values.`);
     selector.set(label, value);
   }
@@ -116,9 +131,18 @@ export function namedTargetOf(command: Command, first: string, rest: readonly st
   return target;
 }
 
+/** kubectl prints kinds with their API group: `device.fleet.nationtech.io`. */
+export function withoutApiGroup(text: string): string {
+  return text.replace(`.${API_VERSION.split("/")[0]}`, "");
+}
+
+export function findKind(word: string): ResourceKind | undefined {
+  return RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(withoutApiGroup(word.toLowerCase())));
+}
+
 export function kindOf(command: Command, text: string): ResourceKind {
   const [word = ""] = text.split("/");
-  const kind = RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(word.toLowerCase()));
+  const kind = findKind(word);
   if (kind !== undefined) return kind;
   const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind));
   command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);

@@ -8,10 +8,9 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
-import { printableJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
-import { yamlStream } from "../render/output.ts";
+import { JSONPATH, jsonPrinter, yamlStream } from "../render/output.ts";
 import { note } from "../render/terminal.ts";
 import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "./arguments.ts";
 import { notFound } from "./listing.ts";
@@ -27,7 +26,7 @@ Examples:
 export function addDescribe(root: Command, runner: CommandRunner): void {
   root.command("describe").description("show details, and advice on any problems")
     .addArgument(kindArgument()).argument("[names...]", "resource names")
-    .addOption(outputOption(["table", "json", "yaml"]))
+    .addOption(outputOption(["table", "json", "yaml", JSONPATH]))
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: OutputOptions) =>
       runner.connected(describeCommand, { ...options, ...namedTargetOf(root, kind, names) })
@@ -50,7 +49,8 @@ export async function describeCommand(options: Target & OutputOptions, context: 
     else await terminal.out((index === 0 ? "" : "\n\n") + renderDescription(description, terminal.paint));
   }
   const json = names.length === 1 ? documents[0] : documents;
-  if (output === "json" && json !== undefined) await terminal.out(printableJson(json));
+  const printJson = jsonPrinter(output);
+  if (printJson && json !== undefined) await terminal.out(printJson(json));
   if (output === "yaml") await terminal.out(yamlStream(documents));
   return exitCode;
 }

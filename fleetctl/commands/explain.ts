@@ -9,7 +9,7 @@ import type { Schema } from "../../contracts/schema.ts";
 import { constraintsOf } from "../../fleet/display/constraints.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { kindOf, suggestion } from "./arguments.ts";
+import { kindOf, suggestion, withoutApiGroup } from "./arguments.ts";
 import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const HELP = `
@@ -43,7 +43,7 @@ export function addExplain(root: Command, runner: CommandRunner): void {
 
 function findField(command: Command, text: string): ExplainOptions {
   // Indexes are ignored, so that a path can be pasted from an error message.
-  const [word = "", ...path] = text.replaceAll(/\[\d*\]|\.$/g, "").split(".");
+  const [word = "", ...path] = withoutApiGroup(text).replaceAll(/\[\d*\]|\.$/g, "").split(".");
   if (word.includes("/")) command.error("explain takes KIND or KIND.FIELD; for KIND/NAME, use 'fleetctl describe'");
   const kind = kindOf(command, word);
   const schema = path.reduce((parent, name, index) => {

@@ -7,45 +7,58 @@ import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS, kindsText } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
-import { printableJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { listEnvelope, nameLines, yamlStream } from "../render/output.ts";
+import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { kindArgument, type ListOptions, outputOption, selectorOption, type Target, targetOf } from "./arguments.ts";
-import { isSelected, notFound, tableRows } from "./listing.ts";
+import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "./arguments.ts";
+import { isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
+import { watchCommand } from "./watch.ts";
 
 const HELP = `
 Examples:
   fleetctl get devices
-  fleetctl get devices -l site=lab -l rack=7
+  fleetctl get devices -l site=lab -l rack=7 -o wide
+  fleetctl get releases -w
   fleetctl get release agent-1-5 -o yaml
-  fleetctl get devices -o json | jq -r '.items[] | select(.status.liveness == "Stale") | .metadata.name'
+  fleetctl get devices -o jsonpath='{.items[?(@.status.liveness=="Stale")].metadata.name}'
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 
 export function addGet(root: Command, runner: CommandRunner): void {
   root.command("get").description(`list ${kindsText("plural")}`)
     .addArgument(kindArgument()).argument("[names...]", "resource names (default: all)")
     .addOption(selectorOption()).addOption(outputOption())
+    .option("-w, --watch", "then print each resource again when it changes, until Ctrl-C")
+    .option("--show-labels", "add a column of labels")
+    .option("--no-headers", "leave out the table's header")
     .addHelpText("after", HELP)
-    .action((kind: string, names: string[], options: ListOptions) =>
-      runner.connected(getCommand, { ...options, ...targetOf(root, kind, names) })
-    );
+    .action((kind: string, names: string[], options: TableOptions & { watch?: boolean }) => {
+      const query = { ...options, ...targetOf(root, kind, names) };
+      return options.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
+    });
 }
 
-export async function getCommand(options: Target & ListOptions, context: CommandContext): Promise<ExitCode> {
+/** Unlike `fleetctl watch`, it does not wait for a name to appear. */
+async function getAndWatch(options: Target & TableOptions, context: CommandContext, signal: AbortSignal) {
+  const [missing] = options.names.length === 0 ? [] : (await find(context.fleet.store, options)).missing;
+  if (missing !== undefined) return await notFound(options.kind, missing, context);
+  return await watchCommand({ ...options, asGet: true }, context, signal);
+}
+
+export async function getCommand(options: Target & TableOptions, context: CommandContext): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;
   const { kind, names, selector, output } = options;
   const { plural, emptyHint } = KINDS[kind];
   const { found, missing } = await withProgress(terminal, `reading ${plural}`, () => find(store, options));
   const resources = found.filter((resource) => isSelected(resource, selector));
-  if (output === "json") {
+  const printJson = jsonPrinter(output);
+  if (printJson) {
     const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
-    if (document !== undefined) await terminal.out(printableJson(document));
+    if (document !== undefined) await terminal.out(printJson(document));
   } else if (output === "yaml") await terminal.out(yamlStream(resources));
   else if (output === "name") await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
-  else if (resources.length > 0) await printTable(kind, resources, context);
+  else if (resources.length > 0) await printTable(kind, resources, options, context);
   else if (missing.length === 0) {
     const isFiltered = Object.keys(selector).length > 0;
     await note(terminal, isFiltered ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);
@@ -65,10 +78,16 @@ async function find(store: ResourceStore, { kind, names }: Target) {
   return { found, missing };
 }
 
-async function printTable<K extends ResourceKind>(kind: K, resources: ResourceOf[K][], context: CommandContext) {
+async function printTable<K extends ResourceKind>(
+  kind: K,
+  resources: ResourceOf[K][],
+  options: TableOptions,
+  context: CommandContext,
+) {
   const { fleet, terminal } = context;
-  const { columns, listWarnings } = KINDS[kind];
+  const { listWarnings } = KINDS[kind];
   const rows = await tableRows(kind, resources, context);
-  await terminal.out(renderTable(columns(fleet.nowMs()), rows, terminal));
+  const table = renderTable(tableColumns(kind, options, fleet.nowMs()), rows, tableLayout(options.output, terminal));
+  await terminal.out(options.headers === false ? table.slice(table.indexOf("\n") + 1) : table);
   for (const warning of listWarnings?.(resources) ?? []) await note(terminal, `warning: ${warning}`);
 }

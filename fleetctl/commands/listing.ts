@@ -8,15 +8,14 @@ import { labelsMatch } from "../../contracts/placement.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { livenessColumns } from "../../fleet/kinds/device.ts";
-import type { Labels, ResourceRow } from "../../fleet/kinds/kind.ts";
+import { type Labels, LABELS_COLUMN, type ResourceRow } from "../../fleet/kinds/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
-import { printableJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { nameLines, yamlStream } from "../render/output.ts";
-import { renderTable } from "../render/table.ts";
+import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render/output.ts";
+import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type DevicesOptions, suggestion } from "./arguments.ts";
+import { type DevicesOptions, suggestion, type TableOptions } from "./arguments.ts";
 import type { CommandContext } from "./runner.ts";
 
 /** A resource that is not in the store matches only the empty selector. */
@@ -35,6 +34,20 @@ export async function notFound(kind: ResourceKind, name: string, context: Comman
   const hint = suggestion(name, all.map(({ metadata }) => metadata.name));
   await note(terminal, `${KINDS[kind].singular} ${JSON.stringify(name)} not found${hint}`);
   return EXIT.notFound;
+}
+
+export function tableColumns<K extends ResourceKind>(
+  kind: K,
+  { output, showLabels }: TableOptions,
+  nowMs: number,
+): Column<ResourceRow<ResourceOf[K]>>[] {
+  const { columns, wideColumns } = KINDS[kind];
+  return [...columns(nowMs), ...output === "wide" ? wideColumns : [], ...showLabels ? [LABELS_COLUMN] : []];
+}
+
+/** A wide table is never truncated. */
+export function tableLayout(output: OutputFormat, { paint, width }: Layout): Layout {
+  return { paint, width: output === "wide" ? null : width };
 }
 
 /** Adds whatever the kind's columns need besides the stored resources. */
@@ -74,7 +87,8 @@ export async function printTargets<T extends DeviceTarget>(
   { envelope, item, columns }: TargetFormat<T>,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
-  if (output === "json") await terminal.out(printableJson({ ...envelope, items: targets.map(item) }));
+  const printJson = jsonPrinter(output);
+  if (printJson) await terminal.out(printJson({ ...envelope, items: targets.map(item) }));
   else if (output === "yaml") await terminal.out(yamlStream(targets.map(item)));
   else if (output === "name") await terminal.out(nameLines("Device", targets.map(({ deviceId }) => deviceId)));
   else if (targets.length === 0) {
@@ -84,7 +98,10 @@ export async function printTargets<T extends DeviceTarget>(
     const nowMs = fleet.nowMs();
     const nameColumn: Column<T> = { title: "NAME", cell: ({ deviceId }) => deviceId };
     const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => devices.get(deviceId));
-    await terminal.out(renderTable([nameColumn, ...columns(liveness, nowMs)], targets, terminal));
+    const wide = (output === "wide" ? KINDS.Device.wideColumns : [])
+      .map((column): Column<T> => ({ ...column, cell: ({ device }) => device && column.cell(device) }));
+    const all = [nameColumn, ...columns(liveness, nowMs), ...wide];
+    await terminal.out(renderTable(all, targets, tableLayout(output, terminal)));
   }
   return EXIT.ok;
 }

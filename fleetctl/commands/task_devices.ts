@@ -79,7 +79,7 @@ export async function taskDevicesCommand(options: TaskDevicesOptions, context: C
   }
   const listed = plan === null ? [] : targetsOfRun(run, plan, found, phase);
   // A person looking for a device should find it even if it is not a target. Scripts get only what they ask for.
-  if (phase === "left-out" || (phase === "targets" && output === "table")) {
+  if (phase === "left-out" || (phase === "targets" && (output === "table" || output === "wide"))) {
     for (const { id, isCanary, reason } of leftOut ?? []) {
       listed.push({ ...NO_DOCUMENTS, deviceId: id, isCanary, state: "left-out", reason });
     }

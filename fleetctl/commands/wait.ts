@@ -27,7 +27,7 @@ import type { CommandContext, CommandRunner } from "./runner.ts";
 import { type Goal, judgeGoal, parseGoal } from "./wait_goal.ts";
 
 const HELP = `
-For this command, --timeout limits the whole wait: 90s, 10m, 6h or 2d, or 0 to check once.
+For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
 By default there is no limit.
 
 Exits with ${EXIT.blocked} as soon as a release is held or a task has failed, and with ${EXIT.unfinished} on a timeout.
@@ -73,6 +73,8 @@ function takeTimeout(root: Command): number | undefined {
   const text: string | undefined = root.getOptionValue("timeout");
   if (text === undefined) return undefined;
   root.setOptionValue("timeout", undefined);
+  // kubectl scripts give a negative timeout to wait as long as possible.
+  if (text.startsWith("-") && parseSpanSeconds(text.slice(1))) return undefined;
   const seconds = parseSpanSeconds(text);
   if (seconds !== null && seconds <= WAIT_TIMEOUT_MAX_S) return seconds;
   root.error(

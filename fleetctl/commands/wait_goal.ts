@@ -9,10 +9,8 @@ import { isTerminalRun } from "../../contracts/task_run.ts";
 import { CONDITION_REASONS } from "../../fleet/conditions.ts";
 import { releaseProgress } from "../../fleet/kinds/agent_release.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { parsePath, type Path, valueText } from "../render/jsonpath.ts";
 import { suggestion } from "./arguments.ts";
-
-/** One step of a JSONPath. */
-type Step = (value: unknown) => unknown;
 
 export type Goal =
   | { readonly kind: "create" }
@@ -21,7 +19,7 @@ export type Goal =
   | {
     readonly kind: "jsonpath";
     readonly path: string;
-    readonly steps: readonly Step[];
+    readonly select: Path;
     readonly value: string | undefined;
   };
 
@@ -32,7 +30,8 @@ export interface Verdict {
 }
 
 export function parseGoal(text: string): Goal {
-  if (text === "create" || text === "delete") return { kind: text };
+  const kind = text.toLowerCase();
+  if (kind === "create" || kind === "delete") return { kind };
   const [, type, status = "True"] = /^condition=([^=]+)(?:=(.*))?$/.exec(text) ?? [];
   if (type !== undefined) {
     return {
@@ -41,9 +40,9 @@ export function parseGoal(text: string): Goal {
       status: among(["True", "False", "Unknown"], status),
     };
   }
-  const [, braced, bare, value] = /^jsonpath=(?:'?\{(.+?)\}'?|(\.[^=]+))(?:=(.+))?$/.exec(text) ?? [];
+  const [, braced, bare, value] = /^jsonpath=(?:'?\{(.+?)\}'?|(\.[^=]+))(?:=["']?(.+?)["']?)?$/.exec(text) ?? [];
   const path = braced ?? bare;
-  if (path !== undefined) return { kind: "jsonpath", path, steps: parsePath(path), value };
+  if (path !== undefined) return { kind: "jsonpath", path, select: parsePath(path), value };
   throw new InvalidArgumentError("Expected condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete.");
 }
 
@@ -51,26 +50,6 @@ function among(names: readonly string[], given: string): string {
   const name = names.find((known) => known.toLowerCase() === given.toLowerCase());
   if (name !== undefined) return name;
   throw new InvalidArgumentError(`Expected one of ${names.join(", ")}${suggestion(given, names) || "."}`);
-}
-
-/** `.name`, `[0]` or `[?(@.name=="value")]`: the part of JSONPath that selects a single value. */
-const STEP = /\.((?:[\w/-]|\\\.)+)|\[(\d+)\]|\[\?\(@\.(\w+) *== *["']([^"']*)["']\)\]/gy;
-
-function parsePath(path: string): Step[] {
-  const matches = [...path.matchAll(STEP)];
-  const rest = path.slice(matches.reduce((length, [text]) => length + text.length, 0));
-  if (rest !== "") throw new InvalidArgumentError(`Expected .name, [0] or [?(@.name=="value")] at ${rest}`);
-  return matches.map(([, name, index, key = "", wanted]): Step => {
-    const member = name?.replaceAll("\\.", ".") ?? index;
-    if (member !== undefined) return (value) => memberOf(value, member);
-    return (value) => Array.isArray(value) ? value.find((item) => String(memberOf(item, key)) === wanted) : undefined;
-  });
-}
-
-function memberOf(value: unknown, name: string): unknown {
-  return typeof value === "object" && value !== null && Object.hasOwn(value, name)
-    ? Reflect.get(value, name)
-    : undefined;
 }
 
 /** @param resource Undefined if it does not exist */
@@ -83,14 +62,13 @@ export function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undef
   const { metadata: { generation }, status } = resource;
   // Just after an apply, the status still describes the previous spec.
   const isOutdated = status === undefined || (status.observedGeneration ?? generation) < generation;
-  const isOfStatus = goal.kind === "condition" || goal.path.startsWith(".status");
+  const isOfStatus = goal.kind === "condition" || /^\W*status\b|^\W*\.\./.test(goal.path);
   if (isOutdated && isOfStatus) return verdict(false, "the operator has not processed this spec yet");
   const hasEnded = resource.kind === "TaskRun" && resource.status !== undefined && isTerminalRun(resource.status.phase);
   if (goal.kind === "jsonpath") {
-    const found = goal.steps.reduce<unknown>((value, step) => step(value), resource);
-    const text = typeof found === "string" ? found : JSON.stringify(found);
-    const isMet = found !== undefined && (goal.value ?? text) === text;
-    return verdict(isMet, `${goal.path} is ${text ?? "not set"}`, hasEnded && isOfStatus);
+    const found = goal.select(resource).map(valueText);
+    const isMet = found.length > 0 && found.every((text) => (goal.value ?? text) === text);
+    return verdict(isMet, `${goal.path} is ${found.length > 0 ? found.join(" ") : "not set"}`, hasEnded && isOfStatus);
   }
   const found = status?.conditions?.find(({ type }) => type === goal.type);
   const text = found ? `${found.type} is ${found.status}: ${found.message}` : `it has no condition ${goal.type}`;

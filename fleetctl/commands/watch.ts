@@ -1,20 +1,28 @@
 /**
- * `fleetctl watch`
+ * `fleetctl watch` and `fleetctl get --watch`
  *
  * @module
  */
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { nameLines } from "../render/output.ts";
+import { JSONPATH, jsonPrinter, nameLines, yamlText } from "../render/output.ts";
 import { columnWidths, renderHeader, renderRows } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, type ListOptions, outputOption, selectorOption, type Target, targetOf } from "./arguments.ts";
-import { isSelected, tableRows } from "./listing.ts";
+import {
+  kindArgument,
+  type ListOptions,
+  outputOption,
+  selectorOption,
+  type TableOptions,
+  type Target,
+  targetOf,
+} from "./arguments.ts";
+import { isSelected, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 
 const HELP = `
@@ -22,7 +30,7 @@ Examples:
   fleetctl watch devices -l site=lab  one line per change, until Ctrl-C
   fleetctl watch releases -o json     one JSON object per line`;
 
-export const WATCH_FORMATS = ["table", "json", "name"] as const;
+export const WATCH_FORMATS = ["table", "json", "name", "wide", JSONPATH] as const;
 
 export function addWatch(root: Command, runner: CommandRunner): void {
   root.command("watch").description("list resources, then print each change")
@@ -41,23 +49,37 @@ type Change<K extends ResourceKind = ResourceKind> =
   | { readonly event: "malformed"; readonly kind: K; readonly name: string; readonly problem: string }
   | { readonly event: "current" };
 
+interface WatchOptions extends Target, TableOptions {
+  /** Prints as `get` does: tables without the time, and JSON resources instead of events. */
+  readonly asGet?: boolean;
+}
+
 export async function watchCommand(
-  options: Target & ListOptions,
+  options: WatchOptions,
   context: CommandContext,
   signal: AbortSignal,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
-  const { kind, output } = options;
+  const { kind, output, asGet } = options;
   const unsubscribe = fleet.onConnection((connected) => {
     // If the output is closed, the next change ends the watch.
     note(terminal, connected ? "reconnected" : "connection lost; waiting to reconnect").catch(() => {});
   });
-  const table = new ChangeTable(kind, context);
+  const table = new ChangeTable(kind, options, context);
+  const printJson = jsonPrinter(output);
+  const textOf = (resource: ResourceOf[ResourceKind]) =>
+    printJson?.(resource) ??
+      (output === "yaml" ? `---\n${yamlText(resource)}` : nameLines(kind, [resource.metadata.name]));
   try {
     for await (const change of changes(fleet.store, options, signal)) {
-      if (output === "json") await terminal.out(printableJsonLine(change));
-      else if (output === "table") await table.show(change);
-      else if (change.event === "put") await terminal.out(nameLines(kind, [change.resource.metadata.name]));
+      if (output === "json" && !asGet) await terminal.out(printableJsonLine(change));
+      else if (change.event === "malformed") {
+        await note(terminal, `warning: ${qualifiedName(kind, change.name)} cannot be read: ${change.problem}`);
+      } else if (output === "table" || output === "wide") await table.show(change);
+      else if (change.event === "put") await terminal.out(textOf(change.resource));
+      else if (change.event === "delete" && asGet) {
+        await note(terminal, `${qualifiedName(kind, change.name)} was deleted or no longer matches`);
+      }
     }
   } finally {
     unsubscribe();
@@ -97,21 +119,20 @@ const WIDTHS_MIN: Readonly<Record<string, number>> = { SEEN: 4, AGENT: 8, STATE:
 /** A table that grows by one row per change. */
 class ChangeTable<K extends ResourceKind> {
   readonly #kind: K;
+  readonly #options: WatchOptions;
   readonly #context: CommandContext;
   /** The first listing, which is held back to be sorted and measured. Null once it is printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
   #widths: readonly number[] = [];
 
-  constructor(kind: K, context: CommandContext) {
+  constructor(kind: K, options: WatchOptions, context: CommandContext) {
     this.#kind = kind;
+    this.#options = options;
     this.#context = context;
   }
 
-  async show(change: Change<K>): Promise<void> {
-    const { terminal } = this.#context;
-    if (change.event === "malformed") {
-      await note(terminal, `warning: ${qualifiedName(this.#kind, change.name)} cannot be read: ${change.problem}`);
-    } else if (change.event === "delete") {
+  async show(change: Exclude<Change<K>, { event: "malformed" }>): Promise<void> {
+    if (change.event === "delete") {
       if (this.#initial === null) await this.#printDeleted(change.name);
       else this.#initial.delete(change.name);
     } else if (change.event === "put") {
@@ -125,8 +146,9 @@ class ChangeTable<K extends ResourceKind> {
 
   async #printDeleted(name: string): Promise<void> {
     const { fleet, terminal } = this.#context;
-    const padded = name.padEnd(this.#widths[1] ?? 0);
-    await terminal.out(`${utcTime(fleet.nowMs())}  ${padded}  ${terminal.paint("deleted", "bad")}\n`);
+    const cells = this.#options.asGet ? [name] : [utcTime(fleet.nowMs()), name];
+    const padded = cells.map((text, index) => text.padEnd(this.#widths[index] ?? 0));
+    await terminal.out(`${padded.join("  ")}  ${terminal.paint("deleted", "bad")}\n`);
   }
 
   async #print(resources: readonly ResourceOf[K][]): Promise<void> {
@@ -134,11 +156,15 @@ class ChangeTable<K extends ResourceKind> {
     const nowMs = fleet.nowMs();
     const at = utcTime(nowMs);
     const rows = await tableRows(this.#kind, resources, this.#context);
-    const columns = [{ title: "AT", cell: () => at }, ...KINDS[this.#kind].columns(nowMs)];
-    this.#widths = columnWidths(columns, rows, terminal.width).map((width, index) =>
+    const { asGet, headers = true, output } = this.#options;
+    const columns = [
+      ...asGet ? [] : [{ title: "AT", cell: () => at }],
+      ...tableColumns(this.#kind, this.#options, nowMs),
+    ];
+    this.#widths = columnWidths(columns, rows, tableLayout(output, terminal).width).map((width, index) =>
       Math.max(width, this.#widths[index] ?? 0, WIDTHS_MIN[columns[index]?.title ?? ""] ?? 0)
     );
-    const header = this.#initial === null ? "" : renderHeader(columns, this.#widths, terminal.paint);
+    const header = this.#initial === null || !headers ? "" : renderHeader(columns, this.#widths, terminal.paint);
     await terminal.out(header + renderRows(columns, rows, this.#widths, terminal.paint));
   }
 }

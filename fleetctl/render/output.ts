@@ -6,10 +6,19 @@
 import { Document, Scalar, visit } from "yaml";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { printable } from "../../lib/printable.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
+import { parseTemplate } from "./jsonpath.ts";
 
-export const OUTPUT_FORMATS = ["table", "json", "yaml", "name"] as const;
-export type OutputFormat = (typeof OUTPUT_FORMATS)[number];
+export const JSONPATH = "jsonpath=TEMPLATE";
+export const OUTPUT_FORMATS = ["table", "json", "yaml", "name", "wide", JSONPATH] as const;
+export type OutputFormat = (typeof OUTPUT_FORMATS)[number] | `jsonpath=${string}`;
+
+/** The function that prints a JSON document in this format, or undefined if the format is not made from JSON. */
+export function jsonPrinter(format: string): ((document: unknown) => string) | undefined {
+  if (format === "json") return printableJson;
+  const [, template] = /^jsonpath(?:=|$)(.*)/s.exec(format) ?? [];
+  return template === undefined ? undefined : parseTemplate(template);
+}
 
 /** The members next to `items` in a JSON list of resources. */
 export function listEnvelope(kind: ResourceKind): object {
