@@ -73,9 +73,18 @@ export class AdminBus extends NatsBus implements BusAdmin {
         throw busError("E_BUS_BUCKET_CONFLICT", message);
       }
       const what = `update bucket ${spec.name} (${changed.join(", ")})`;
-      if (changed.length > 0) changes.push({ what, send: () => this.#update(streams, want) });
+      if (changed.length === 0) continue;
+      const update = { what, send: () => this.#update(streams, want) };
+      // A bucket that shrinks goes first: a new one may need its space.
+      if (maxBytes < have.max_bytes) changes.unshift(update);
+      else changes.push(update);
     }
-    for (const { what, send } of changes) await this.#call(what, send);
+    try {
+      for (const { what, send } of changes) await this.#call(what, send);
+    } catch (error) {
+      if (!isFleetError(error, "E_BUS_FULL")) throw error;
+      throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize)}`);
+    }
   }
 
   /**
@@ -101,6 +110,15 @@ export class AdminBus extends NatsBus implements BusAdmin {
     };
     return this.core.call(what, () => send().catch(rethrow));
   }
+}
+
+function spaceAdvice(specs: readonly BucketSpec[], fleetSize: number): string {
+  const [disk, memory] = ["file", "memory"].map((kind) => {
+    const bytes = specs.reduce((sum, spec) => sum + (spec.storage === kind ? bucketMaxBytes(spec, fleetSize) : 0), 0);
+    return Math.ceil(bytes / 2 ** 20);
+  });
+  return `the buckets reserve ${disk} MiB of disk and ${memory} MiB of memory per replica: ` +
+    "raise JetStream's limits, or lower fleetSize";
 }
 
 function nullIfMissing(error: unknown): null {

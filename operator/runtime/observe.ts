@@ -5,10 +5,12 @@
  * @module
  */
 import { type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { printable } from "../../lib/printable.ts";
 
@@ -78,7 +80,7 @@ function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
 
 function readOnlyBus(bus: Bus, report: Report): Bus {
   return {
-    bucket: async (name) => readOnlyBucket(await bus.bucket(name), report),
+    bucket: async (name) => readOnlyBucket(await bindForReading(bus, name), report),
     get connected() {
       return bus.connected;
     },
@@ -92,7 +94,27 @@ function readOnlyBus(bus: Bus, report: Report): Bus {
   };
 }
 
-function readOnlyBucket(bucket: KvBucket, report: Report): KvBucket {
+type BucketReader = Pick<KvBucket, "get" | "name" | "snapshot" | "watch">;
+
+/** Earlier operators have no bucket of rollouts. An observer cannot create it, so it takes it to be empty. */
+async function bindForReading(bus: Bus, name: BucketName): Promise<BucketReader> {
+  try {
+    return await bus.bucket(name);
+  } catch (error) {
+    if (name !== BUCKETS.releaseRollout || !isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
+    return {
+      name,
+      get: () => Promise.resolve(null),
+      snapshot: () => Promise.resolve({ entries: 0, lastRevision: 0 }),
+      async *watch(_filter, signal) {
+        yield { kind: "current" };
+        await aborted(signal);
+      },
+    };
+  }
+}
+
+function readOnlyBucket(bucket: BucketReader, report: Report): KvBucket {
   const { name } = bucket;
   return {
     name,

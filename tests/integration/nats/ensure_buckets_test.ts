@@ -82,6 +82,29 @@ Deno.test("ensureBuckets() reports a server that is too small, and replicas with
   });
 });
 
+Deno.test("ensureBuckets() says why it cannot add a bucket to an earlier operator's, and its advice works", async () => {
+  const earlier = BUCKET_SPECS.filter(({ name }) => name !== BUCKETS.releaseRollout);
+  const limit = earlier.reduce((sum, spec) => sum + (spec.storage === "file" ? bucketMaxBytes(spec, 1_000) : 0), 0);
+  const server = await startNatsServer({
+    config: `accounts: { A: { jetstream: { max_file: ${limit + 1_000_000} }, users: [
+      { user: all, password: b },
+      { user: listed, password: b, permissions: { publish: { deny: "$JS.API.STREAM.*.KV_release-rollout" } } }
+    ] } }`,
+  });
+  await using stack = new AsyncDisposableStack();
+  stack.defer(() => server.stop());
+  const logIn = async (user: string) => {
+    const bus = await openTestBus(server, { auth: { kind: "password", user, password: { value: "b" } } });
+    return stack.adopt(bus, () => bus.close());
+  };
+  const [all, listed] = [await logIn("all"), await logIn("listed")];
+  await listed.ensureBuckets(earlier, 1_000, 1);
+  const denied = await assertRejects(() => listed.ensureBuckets(BUCKET_SPECS, 1_000, 1), FleetError, "release-rollout");
+  assertEquals(denied.code, "E_BUS_AUTH");
+  await assertRejects(() => all.ensureBuckets(BUCKET_SPECS, 1_000, 1), FleetError, "or lower fleetSize");
+  await all.ensureBuckets(BUCKET_SPECS, 880, 1);
+});
+
 Deno.test("ensureBuckets() on a server without JetStream says so", async () => {
   const server = await startNatsServer({ jetStream: false });
   const bus = await openTestBus(server);

@@ -48,7 +48,8 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
   const server = await startNatsServer();
   const bus = await connect(server.url);
   try {
-    await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+    // As an earlier operator left them: previewing an upgrade is what this mode is for.
+    await bus.ensureBuckets(BUCKET_SPECS.filter(({ name }) => name !== BUCKETS.releaseRollout), 10, 1);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
     await store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });
     await store.create("AgentRelease", { name: "stable", labels: {}, spec: release({ name: "stable" }).spec });
