@@ -8,6 +8,8 @@
 export const SOAK_MAX_S = 86_400;
 /** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
 export const SOAK_DEFAULT_HEARTBEATS = 2;
+/** How long a canary may defer its upgrade before the release is held, in ms. A busy updater is usually free by then. */
+export const CANARY_DEFERRAL_MAX_MS = 600_000;
 /** Most canaries of one rollout: 1% of the largest fleet. Further ones upgrade with the other devices. */
 export const ROLLOUT_CANARIES_MAX = 1_000;
 /** Largest `maxInFlight`, in devices. Their ids must fit in one rollout record. */

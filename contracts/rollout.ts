@@ -18,6 +18,7 @@ export const HOLD_REASONS = [
   "CanaryIncapable",
   "CanaryWithdrawn",
   "CanarySilent",
+  "CanaryDeferred",
   "NoCanaryOnline",
   "BrakeApplied",
 ] as const;

@@ -14,7 +14,7 @@ import {
 } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { HoldReason } from "../../contracts/rollout.ts";
+import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
 import {
   type Advice,
   type Cell,
@@ -281,16 +281,25 @@ export function releaseAdvice(release: AgentRelease): Advice[] {
   return advice;
 }
 
-function holdAdvice(name: string, { current, rollout, targets }: AgentReleaseStatus): Advice[] {
-  const hold = rollout?.hold;
-  if (hold === undefined || current === targets) return [];
+/** The hold, unless it keeps no device waiting because the release is everywhere or has been superseded. */
+export function effectiveHold(status: AgentReleaseStatus | undefined): RolloutHold | undefined {
+  return status?.current === status?.targets ? undefined : status?.rollout?.hold;
+}
+
+function holdAdvice(name: string, status: AgentReleaseStatus): Advice[] {
+  const hold = effectiveHold(status);
+  if (hold === undefined) return [];
   const look = `find the cause: fleetctl describe device ${hold.device ?? "NAME"}`;
   const retry = `release a fixed version, or try this one again: fleetctl release retry ${name}`;
   const steps: Readonly<Record<string, string[]>> = {
     CanaryFailed: [look, retry],
     CanaryRestarted: [`on ${hold.device}, see why the agent ended: journalctl -u fleet-agent`, retry],
     CanaryIncapable: [look, "fix it, and the release continues by itself"],
-    CanaryWithdrawn: ["restore the device's groups and labels or end its hold, and the release continues by itself"],
+    CanaryWithdrawn: [
+      "restore the device's groups and labels or end its hold, and the release continues by itself",
+      `if it is gone for good, choose the canaries again: fleetctl release retry ${name}`,
+    ],
+    CanaryDeferred: [look, "fix it, and the release continues by itself"],
     CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
     NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
     BrakeApplied: [`see the errors: fleetctl release devices ${name}`, "release a fixed version"],

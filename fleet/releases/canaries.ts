@@ -3,8 +3,8 @@
  *
  * @module
  */
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
+import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.ts";
+import { CANARY_DEFERRAL_MAX_MS, ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import type { Canary, HoldReason } from "../../contracts/rollout.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "./attempt.ts";
@@ -50,10 +50,14 @@ export interface CanaryVerdict {
   readonly problem?: string;
 }
 
-/** @param view Undefined if the device is no longer a target */
-export function judgeCanary(canary: Canary, view: DeviceView | undefined, soakMs: number): CanaryVerdict {
+/** The verdict on a canary that is no longer a target. */
+export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"]): CanaryVerdict {
+  const how = retired?.replacedBy === undefined ? "was retired" : `was replaced by ${retired.replacedBy}`;
+  return { canary, state: "CanaryWithdrawn", problem: retired ? how : "is no longer a target of this release" };
+}
+
+export function judgeCanary(canary: Canary, view: DeviceView, soakMs: number): CanaryVerdict {
   const held = (state: HoldReason, problem: string) => ({ canary, state, problem });
-  if (view === undefined) return held("CanaryWithdrawn", "is no longer a target of this release");
   const { status, status: { desiredReason, liveness }, process, heartbeatAtMs = 0 } = view;
   if (desiredReason === "Failed" || desiredReason === "RolledBack" || desiredReason === "Quarantined") {
     const what = { Failed: "failed", RolledBack: "rolled back", Quarantined: "is quarantined" }[desiredReason];
@@ -71,6 +75,11 @@ export function judgeCanary(canary: Canary, view: DeviceView | undefined, soakMs
     // Time alone proves nothing: the process must have been heard from after the soak.
     const hasPassed = soakMs === 0 || heartbeatAtMs >= Date.parse(soak.since) + soakMs;
     return { canary: { ...canary, soak }, state: hasPassed ? "passed" : "waiting" };
+  }
+  const deferred = status.conditions?.find(({ type }) => type === "UpgradeDeferred");
+  const isDue = desiredReason === "Pending" || desiredReason === "Upgrading";
+  if (isDue && deferred && heartbeatAtMs - Date.parse(deferred.lastTransitionTime) >= CANARY_DEFERRAL_MAX_MS) {
+    return held("CanaryDeferred", `keeps deferring its upgrade: ${deferred.reason}`);
   }
   // A starting agent has not asked its updater yet, and only looks incapable.
   const isOnItsWay = status.step !== undefined || ON_ITS_WAY.has(desiredReason);

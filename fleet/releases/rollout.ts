@@ -8,6 +8,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
+import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { BRAKE_FAILURES_MIN, BRAKE_ONE_IN, IN_FLIGHT_MAX, ROLLOUT_IDENTITIES_MAX } from "../../contracts/limits.ts";
@@ -20,7 +21,7 @@ import {
 } from "../../contracts/rollout.ts";
 import { partialList } from "../display/format.ts";
 import type { AttemptContent, ClosedGate } from "./attempt.ts";
-import { chooseCanaries, type DeviceView, isAvailable, judgeCanary } from "./canaries.ts";
+import { chooseCanaries, type DeviceView, isAvailable, judgeCanary, withdrawnCanary } from "./canaries.ts";
 
 /** How many devices a message names. */
 const NAMED_MAX = 3;
@@ -49,10 +50,6 @@ export function predatesRollouts({ metadata, status }: AgentRelease): boolean {
 export function currentRollout(release: AgentRelease, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
   if (stored !== undefined && isRolloutOf(release, stored)) return stored;
   const { metadata, spec, status } = release;
-  // A release that was imported into another store has a new UID, but its status still names this rollout.
-  if (stored?.identity === rolloutIdentity(spec) && stored.startedAt === status?.rollout?.startedAt) {
-    return { ...stored, releaseUid: metadata.uid };
-  }
   const earlier = stored?.releaseUid === resourceIdentity(metadata).uid ? stored : undefined;
   const fresh: RolloutRecord = {
     schema: ROLLOUT_SCHEMA,
@@ -93,8 +90,13 @@ export function gateOf(record: RolloutRecord | undefined, { maxInFlight }: Agent
   }
   // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
   if (record.openedAt === undefined && !listed.members.has(deviceId)) return "WaitingForCanaries";
-  if (record.hold !== undefined) return "ReleaseHeld";
+  if (stopsAttempts(record)) return "ReleaseHeld";
   return maxInFlight === undefined || listed.inFlight.has(deviceId) ? "open" : "Queued";
+}
+
+/** A deferring canary must keep its attempt: without one it has nothing to defer, and the hold would come and go. */
+function stopsAttempts({ hold }: RolloutRecord): boolean {
+  return hold !== undefined && hold.reason !== "CanaryDeferred";
 }
 
 /** Attempts that have ended, and those among them that the version is to blame for. */
@@ -111,6 +113,7 @@ export interface RolloutFacts {
   readonly candidates: ReadonlyMap<string, DeviceView | undefined> | undefined;
   /** Undefined for a device that is not a target. */
   readonly view: (deviceId: string) => DeviceView | undefined;
+  readonly retirement: (deviceId: string) => DeviceSpec["retired"];
   readonly results: (identities: readonly string[], sinceMs: number | undefined) => Results;
   /** Devices with a report that `results` does not include yet. They keep their slots until it does. */
   readonly uncounted: ReadonlySet<string>;
@@ -156,9 +159,15 @@ function decideRule(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   );
 }
 
-function verdicts({ members }: RolloutRecord, { defaultSoakMs, spec: { soakSeconds }, view }: RolloutFacts) {
+function verdicts(
+  { members }: RolloutRecord,
+  { defaultSoakMs, retirement, spec: { soakSeconds }, view }: RolloutFacts,
+) {
   const soakMs = soakSeconds === undefined ? defaultSoakMs : soakSeconds * 1_000;
-  return members.map((canary) => judgeCanary(canary, view(canary.id), soakMs));
+  return members.map((canary) => {
+    const target = view(canary.id);
+    return target ? judgeCanary(canary, target, soakMs) : withdrawnCanary(canary, retirement(canary.id));
+  });
 }
 
 function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
@@ -212,7 +221,7 @@ function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
   // A device that was silent may come back in the middle of its upgrade.
   fill(facts.upgrading, IN_FLIGHT_MAX, (id) => facts.view(id)?.status.desiredReason === "Upgrading" && needsSlot(id));
   const waiting = record.openedAt === undefined ? record.members.map(({ id }) => id) : facts.queued;
-  if (record.hold === undefined) fill(waiting, maxInFlight, needsSlot);
+  if (!stopsAttempts(record)) fill(waiting, maxInFlight, needsSlot);
   return [...slots];
 }
 

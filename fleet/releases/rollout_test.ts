@@ -8,9 +8,10 @@ import {
   ROLLOUT_MAX_BYTES,
   SOAK_MAX_S,
 } from "../../contracts/limits.ts";
+import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../tests/assert/strict_decoder.ts";
-import { sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
+import { sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
 import { digest, release } from "../../tests/fakes/operator_samples.ts";
 import type { DeviceView } from "./canaries.ts";
 import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
@@ -37,6 +38,7 @@ function soaking(fleetSize: number) {
     defaultSoakMs: 0,
     candidates: new Map(longIds(fleetSize).map((id) => [id, view])),
     view: () => view,
+    retirement: () => undefined,
     results: () => ({ ended: 0, failed: 0 }),
     uncounted: new Set(),
     upgrading: [],
@@ -69,8 +71,9 @@ Deno.test("from 100 to 100,000 devices only a count changes in the status, and t
 Deno.test("an imported release keeps its rollout, and a recreated one starts over", () => {
   const record = soaking(2);
   const recreated = { ...RELEASE, metadata: { ...RELEASE.metadata, uid: crypto.randomUUID() } };
-  const imported = { ...recreated, status: sampleReleaseStatus({ rollout: rolloutSummary(record) }) };
-  assertEquals(currentRollout(imported, record, 1), { ...record, releaseUid: imported.metadata.uid });
+  const annotations = identityAnnotations("r", RELEASE.metadata, 1);
+  const imported = { ...recreated, metadata: { ...recreated.metadata, annotations } };
+  assertEquals(currentRollout(imported, record, 1), record);
   assertEquals(currentRollout(recreated, record, 1).rule, "Undecided");
 });
 

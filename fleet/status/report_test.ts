@@ -83,6 +83,11 @@ Deno.test("a held release can wait, says why, and has no estimated end", async (
   assertEquals(await codes(fleet), "ReleaseHeld");
   assertEquals([held?.why[0], held?.since], ["BrakeApplied: 3 of 3 failed", ago(9 * MINUTE_MS)]);
   assertEquals([activity?.state, activity?.estimatedEnd], ["Held", undefined]);
+  for (const targets of [0, 2]) {
+    const settled = await fleetOf([targets, target("UpToDate")]);
+    await settled.release("agent", {}, sampleReleaseStatus({ targets, current: targets, rollout }));
+    assertEquals(await codes(settled), "", "a superseded or complete release holds nothing back");
+  }
 });
 
 Deno.test("other obstacles to a release can wait", async () => {

@@ -15,7 +15,7 @@ import {
   URGENT_DEVICES_MIN,
 } from "../../contracts/limits.ts";
 import { counted, kebab } from "../display/format.ts";
-import { problemText, releaseState } from "../kinds/agent_release.ts";
+import { effectiveHold, problemText, releaseState } from "../kinds/agent_release.ts";
 import { deploymentState } from "../kinds/fleet_deployment.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { conditionOf, failureLines, type Finding, instantOf } from "./finding.ts";
@@ -41,7 +41,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
   const counts = view.releaseCounts.countsOf(name);
   const tally = view.releaseTally(name);
   const why = failureLines(tally, undefined);
-  const hold = status?.rollout?.hold;
+  const hold = effectiveHold(status);
   if (hold !== undefined) {
     // It has stopped by itself, which is why nobody needs to get up.
     yield {

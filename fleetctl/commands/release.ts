@@ -141,10 +141,12 @@ function consequences(change: ReleaseChange, { kind, release }: Outcome): string
     return upgrading === 0 ? [] : [`${counted(upgrading, "running upgrade")} will finish; no new ones will start`];
   }
   const retrying = failed + rolledBack;
+  const effects = [
+    ...(retrying > 0 ? [`${counted(retrying, "device")} will try again`] : []),
+    ...(release.status?.rollout?.hold ? ["the hold ends, and the canaries are chosen again"] : []),
+  ];
   return [
-    retrying === 0
-      ? "it has not failed on any device, so there is nothing to retry"
-      : `${counted(retrying, "device")} will try again`,
+    ...(effects.length > 0 ? effects : ["it has not failed on any device, so there is nothing to retry"]),
     ...(spec.paused ? [`the release is paused, so nothing starts until you run: fleetctl release resume ${name}`] : []),
   ];
 }

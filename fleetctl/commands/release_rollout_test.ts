@@ -72,6 +72,10 @@ Deno.test("release proceed acknowledges the hold, which resume and a dry run do 
   assertEquals((await runLine(fleet, "release proceed other")).out, "agentrelease/other unchanged (not held)\n");
 });
 
+Deno.test("release retry says that it ends a hold, even if no device has failed", async () => {
+  assertStringIncludes((await runLine(await heldFleet(), `release retry ${NAME}`)).err, "canaries are chosen again");
+});
+
 Deno.test("a dry run says which devices would go first", async () => {
   const fleet = await heldFleet();
   const preview = async (version: string) => {

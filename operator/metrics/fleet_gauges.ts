@@ -8,6 +8,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { effectiveHold } from "../../fleet/kinds/agent_release.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
@@ -100,7 +101,7 @@ function releases({ fleet, nowMs }: FleetState): string[] {
     gauge(
       "release_held",
       "1 for a release that a canary or the brake has stopped.",
-      each((release, { status }) => withReason({ release }, status?.rollout?.hold)),
+      each((release, { status }) => withReason({ release }, effectiveHold(status))),
     ),
   ];
 }

@@ -149,7 +149,7 @@ export class Rollouts {
   }
 
   #facts({ metadata: { name }, spec }: AgentRelease, fresh: FreshViews, canaries?: Iterable<string>): RolloutFacts {
-    const { fleet: { rollouts: index }, time } = this.#context;
+    const { fleet, fleet: { rollouts: index }, time } = this.#context;
     const devices = this.#devices();
     const view = (id: string) => {
       const found = fresh.has(id) ? fresh.get(id) : devices.view(id);
@@ -165,6 +165,7 @@ export class Rollouts {
       defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * devices.heartbeatIntervalMs,
       candidates: candidates && new Map(candidates),
       view,
+      retirement: (id) => fleet.device(id)?.device?.spec.retired,
       results: (identities, sinceMs) => index.results(name, identities, sinceMs),
       uncounted: new Set(),
       upgrading: index.online(name, "Upgrading"),

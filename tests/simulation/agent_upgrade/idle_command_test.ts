@@ -1,8 +1,10 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { DurablePhase } from "../../../contracts/updater_protocol.ts";
+import { silentLogger as log } from "../../../lib/log.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { holdCommand, readHold } from "../../../updater/commands/hold.ts";
 import { EXIT_ACTIVE, idleCommand } from "../../../updater/commands/idle.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { isUpgrading, LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
@@ -56,6 +58,22 @@ Deno.test("idle: without an updater the journal decides, and is only read", () =
       assertEquals(await fs.readFile(SAMPLE_PATHS.journal, 1 << 20), before);
     }
     assertEquals((await idle(new MemoryFileSystem(), socket))[0], EXIT_CODES.ok);
+  }));
+
+Deno.test("hold is set in every phase, and exits with 4 while an upgrade is under way", () =>
+  withSocketPath(async (updaterSocket) => {
+    const paths = { ...SAMPLE_PATHS, updaterSocket };
+    const clock = { nowMs: () => Date.parse("2030-01-01") };
+    for (const [name, record] of Object.entries(SAMPLE_RECORDS)) {
+      const fs = new MemoryFileSystem();
+      await (await JournalStore.open(fs, paths)).store.store(record);
+      let output = "";
+      const context = { fs, paths, clock, log, signal: NO_SIGNAL, print: (line: string) => output += line };
+      const code = await holdCommand({ reason: "disk" }, context);
+      const expected = JOURNALED[name]?.[0] === EXIT_ACTIVE ? [4, true] : [0, false];
+      assertEquals([code, output.includes("already under way")], expected, name);
+      assertEquals((await readHold(context))?.reason, "disk");
+    }
   }));
 
 Deno.test("idle: a rollback that keeps being retried lets root proceed, and no other phase does", () =>

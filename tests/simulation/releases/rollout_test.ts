@@ -1,5 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { CANARY_DEFERRAL_MAX_MS } from "../../../contracts/limits.ts";
 import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
 import { bytesOf } from "../../fakes/agent_samples.ts";
 import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
@@ -91,6 +92,39 @@ test("a canary that is restarted while on hold only delays the release", async (
   assertEquals(world.reached, ["c1"]);
   await changeFields("unhold", world.store, "Device", "c1", () => ({ hold: undefined }));
   await world.until("AllCurrent");
+});
+
+test("a canary that keeps deferring holds the release, keeps its attempt, and carries on by itself", async (world) => {
+  const canary = await world.add("c1", { defers: true });
+  await world.add("d1");
+  await start(world, { maxInFlight: 1 });
+  const hold = async () => (await world.release()).status?.rollout?.hold;
+  await world.run(CANARY_DEFERRAL_MAX_MS / 1_000);
+  assertEquals(await hold(), undefined);
+  assertEquals(await world.until("CanaryDeferred"), "canary c1 keeps deferring its upgrade: DiskLow");
+  const first = await hold();
+  await world.run(30);
+  assertEquals([await hold(), canary.intent?.targetVersion, world.reached], [first, "1.1.0", []]);
+  canary.defers = false;
+  await world.until("AllCurrent");
+});
+
+test("a retired canary holds the release until a retry makes its successor go first", async (world) => {
+  await world.add("c1");
+  await world.add("d1");
+  await start(world, { soakSeconds: 1_000 });
+  await world.run(10);
+  await world.add("c2");
+  for (const [more, how] of [[{}, "retired"], [{ replacedBy: "c2" }, "replaced by c2"]] as const) {
+    const retired = { at: new Date(world.clock.nowMs()).toISOString(), ...more };
+    await changeFields("retire", world.store, "Device", "c1", () => ({ retired }));
+    await world.run(3);
+    assertEquals(await world.until("CanaryWithdrawn"), `canary c1 was ${how}`);
+  }
+  await world.apply({ revision: 2 });
+  await world.until("NotHeld");
+  await world.run(10);
+  assertEquals(world.reached, ["c1", "c2"]);
 });
 
 test("a canary that was labeled just before the release counts, although the watch lags", async (world) => {
