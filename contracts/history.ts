@@ -168,3 +168,6 @@ export function tickKey({ dueAt, manual, name, skipped, uid }: TickRecord): stri
   const when = skipped === undefined ? Date.parse(dueAt) : `${dueAt.slice(0, 10)}-${skipped.reason}`;
   return `${keyPrefix("tick", name)}.${uid}.${when}${manual ? "-manual" : ""}`;
 }
+
+/** Only the time of this entry matters. It is kept with the history, which survives a restart of NATS. */
+export const OPERATOR_HEARTBEAT_KEY = "operator.heartbeat";

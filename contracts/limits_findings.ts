@@ -11,6 +11,8 @@ const DAY_MS = 24 * HOUR_MS;
 
 /** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */
 export const URGENT_DEVICES_MIN = 3;
+/** Interval between an operator's heartbeats, in ms: a small part of the time after which its absence is urgent. */
+export const OPERATOR_HEARTBEAT_MS: number = MINUTE_MS;
 /** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */
 export const OPERATOR_DOWN_AFTER_MS = 10 * MINUTE_MS;
 

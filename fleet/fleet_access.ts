@@ -96,6 +96,8 @@ export interface FleetAccess {
   task(runId: string): Promise<TaskOnDevices>;
   /** Finished and deleted tasks, newest first. */
   taskHistory(): Promise<TaskHistory>;
+  /** When the broker received the latest heartbeat of any operator. Earlier operators send none. */
+  operatorHeartbeatTime(): Promise<Listing<number | undefined>>;
   /** The rollouts of one release name, or of all, newest first. */
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** In no particular order. */

@@ -25,6 +25,7 @@ import { BucketBinder } from "./runtime/bucket_binder.ts";
 import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import type { OperatorContext } from "./runtime/context.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
+import { sendHeartbeats } from "./runtime/heartbeat.ts";
 import { PACING, type Reconcile, WorkQueue } from "./runtime/work_queue.ts";
 import { recordTicks } from "./schedules/history.ts";
 import { Schedules } from "./schedules/schedules.ts";
@@ -158,6 +159,7 @@ export class Operator {
       await Promise.all([
         ...this.#queues.values().map((queue) => queue.run(signal)),
         this.#sweeper.run(signal),
+        sendHeartbeats(this.#context, () => this.state.current, signal),
         ...watching,
       ]);
     } finally {

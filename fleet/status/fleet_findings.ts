@@ -47,7 +47,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   }
 }
 
-/** Operators publish nothing about themselves, so only work left undone shows that none is running. */
+/** Work left undone, including their heartbeat, shows that no operator is running. */
 function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
   const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
   const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));

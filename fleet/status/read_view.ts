@@ -4,13 +4,13 @@
  * @module
  */
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { deploymentTargetState } from "../deployments/deployment_counts.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
 import { overdueLiveness } from "../liveness.ts";
 import { lateFromMs } from "../tasks/history.ts";
-import { FleetView } from "./fleet_view.ts";
+import { FleetView, type OverdueWork } from "./fleet_view.ts";
 import { RunTally } from "./run_tally.ts";
 import { Tally } from "./tally.ts";
 import { reportedRuns } from "./task_findings.ts";
@@ -60,8 +60,18 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
       overdue.push({ what: `The change to release/${name} has not taken effect`, sinceMs: Date.parse(change.at) });
     }
   }
-  view.overdue = overdue;
-  return problem;
+  const heartbeat = await fleet.operatorHeartbeatTime();
+  view.overdue = [...overdue, ...missedHeartbeats(view, heartbeat.found, listedAtMs)];
+  return problem ?? heartbeat.problem;
+}
+
+function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
+  // A restart misses one.
+  const sinceMs = (lastMs ?? Infinity) + 2 * OPERATOR_HEARTBEAT_MS;
+  if (nowMs < sinceMs) return [];
+  // After a downgrade, an operator is at work that sends none.
+  if (devices.values().some(({ status }) => status && Date.parse(status.livenessSince) > sinceMs)) return [];
+  return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];
 }
 
 export async function readRunTally(view: FleetView, fleet: FleetAccess, { metadata, status }: TaskRun): Problem {

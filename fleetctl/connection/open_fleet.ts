@@ -9,7 +9,13 @@ import type { Decoder } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { heartbeat } from "../../contracts/device.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { historyFilter, releaseChangeKey, releaseChangeRecord, tickRecord } from "../../contracts/history.ts";
+import {
+  historyFilter,
+  OPERATOR_HEARTBEAT_KEY,
+  releaseChangeKey,
+  releaseChangeRecord,
+  tickRecord,
+} from "../../contracts/history.ts";
 import {
   ATTEMPT_MAX_BYTES,
   DEVICE_DOCUMENT_MAX_BYTES,
@@ -116,6 +122,10 @@ export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => numb
     },
     ticks: (name) =>
       orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
+    operatorHeartbeatTime: () => {
+      const reading = bus.bucket(BUCKETS.taskHistory).then((history) => history.get(OPERATOR_HEARTBEAT_KEY));
+      return orUnavailable(reading.then((entry) => ({ found: entry?.receivedAtMs })), { found: undefined });
+    },
     bucketUsage: () => orUnavailable(readBucketUsage(space), { found: new Map() }),
     onConnection: (listener) =>
       bus.onStatus(({ kind }) => {
