@@ -37,6 +37,8 @@ export const LIVENESS_OVERDUE_MS = 10 * SECOND_MS;
 export const INTENT_PENDING_WARNING_MS = 2 * MINUTE_MS;
 /** How long before credentials or certificates expire `fleetctl` warns, in ms: two weeks. */
 export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * MINUTE_MS;
+/** How long shell completion waits for the fleet, in ms: the prompt is frozen meanwhile. */
+export const COMPLETION_TIMEOUT_MS = 5 * SECOND_MS;
 /** Largest value of `fleetctl --timeout`, in s: an hour. */
 export const COMMAND_TIMEOUT_MAX_S = 3_600;
 

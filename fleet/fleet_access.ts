@@ -8,6 +8,7 @@ import type { BucketName } from "../contracts/buckets.ts";
 import type { Heartbeat } from "../contracts/device.ts";
 import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
 import type { ReleaseChangeRecord, RolloutHistoryRecord, TickRecord } from "../contracts/history.ts";
+import type { OperatorInfo } from "../contracts/operator_info.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord } from "../contracts/task_run.ts";
 import type { BucketUsage } from "../lib/bus/port.ts";
@@ -84,6 +85,8 @@ export interface FleetAccess {
   readonly loginInClear: boolean;
   /** The broker's time in ms since the epoch, or the local time if the broker does not report one. */
   nowMs(): number;
+  /** Of the operator that started last. */
+  operatorInfo(): Promise<Reported<OperatorInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
   /** When the broker received the latest heartbeat of these devices, and possibly of others. */
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, number>>>;

@@ -12,12 +12,14 @@ import { printable } from "../lib/printable.ts";
 import { addApply } from "./commands/apply.ts";
 import { collect, parseTimeout } from "./commands/arguments.ts";
 import { addArtifact } from "./commands/artifact.ts";
+import { addCompletion } from "./commands/completion.ts";
 import { addDelete } from "./commands/delete.ts";
 import { addDeployment } from "./commands/deployment.ts";
 import { addDescribe } from "./commands/describe.ts";
 import { addDevice } from "./commands/device.ts";
 import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
+import { addLabel } from "./commands/label.ts";
 import { addNats } from "./commands/nats.ts";
 import { addExport, addImport } from "./commands/move.ts";
 import { addRelease } from "./commands/release.ts";
@@ -25,32 +27,21 @@ import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
+import { addVersion } from "./commands/version.ts";
 import { addWait } from "./commands/wait.ts";
 import { addWatch } from "./commands/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { indentedLines } from "./render/description.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 
-/** In the order of the help. */
-const COMMANDS = [
-  addStatus,
-  addGet,
-  addDescribe,
-  addWatch,
-  addWait,
-  addExplain,
-  addApply,
-  addDelete,
-  addDevice,
-  addRelease,
-  addDeployment,
-  addTask,
-  addSchedule,
-  addArtifact,
-  addNats,
-  addExport,
-  addImport,
-];
+/** Under the headings of the help, and in its order. */
+const COMMANDS = {
+  "Inspect the fleet:": [addStatus, addGet, addDescribe, addWatch, addWait],
+  "Change resources:": [addApply, addLabel, addDelete],
+  "Work with one kind:": [addDevice, addRelease, addDeployment, addTask, addSchedule],
+  "Set up and maintain:": [addArtifact, addNats, addExport, addImport],
+  "Other commands:": [addExplain, addCompletion, addVersion],
+};
 
 const DESCRIPTION = `Manage a fleet of devices. A fleet has these kinds of resources:
 
@@ -61,6 +52,7 @@ Getting started:
   fleetctl status                                 see whether anything needs you
   fleetctl get devices                            list the devices and their health
   fleetctl apply -f device-1.yaml                 put a device in a group
+  fleetctl label device device-1 canary=true      let it go first in every rollout
   fleetctl apply -f release.yaml --dry-run        preview a release or a deployment
   fleetctl apply -f release.yaml                  roll it out
   fleetctl watch devices                          follow the rollout
@@ -113,14 +105,18 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     getErrHasColors: () => false,
   });
   root.description(DESCRIPTION)
-    .version(version, "--version", "show the version")
+    .version(version, "--version", "show fleetctl's version")
     .helpOption("-h, --help", "show help")
     .configureHelp({ subcommandTerm: (command) => command.name() })
     .showHelpAfterError("Run with --help for usage and examples")
     .addHelpText("after", FOOTER);
   root.hook("preAction", (_, command) => void (runner.command = commandText(command)));
   addConnectionOptions(root);
-  for (const add of COMMANDS) add(root, runner);
+  for (const [heading, commands] of Object.entries(COMMANDS)) {
+    root.commandsGroup(heading);
+    for (const add of commands) add(root, runner);
+  }
+  root.helpCommand("help [command]", "show a command's options and examples");
   try {
     await root.parseAsync(argv, { from: "user" });
     return runner.exitCode;

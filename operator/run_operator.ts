@@ -3,9 +3,10 @@
  *
  * @module
  */
-import { BUCKET_SPECS } from "../contracts/buckets.ts";
-import { BUILD_VERSION } from "../contracts/build_info.ts";
+import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
+import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
+import { OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/operator_info.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { openStore } from "../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../fleet/stores/port.ts";
@@ -108,6 +109,7 @@ async function serve(
   if (observe === undefined) {
     const ensure = () => admin.ensureBuckets(buckets.specs, fleetSize, replicas);
     await untilDone("create the buckets", ensure, log, signal);
+    await recordVersion(bus).catch((error) => log.warn("cannot record the version", { error: errorText(error) }));
   }
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
@@ -134,6 +136,15 @@ async function serve(
   using _ = monitor.follow(() => operator.state);
   await operator.run(signal);
   log.info("operator stopped");
+}
+
+/** For `fleetctl version`. A mere restart writes nothing, so the entry's time is that of the upgrade. */
+async function recordVersion(bus: Bus): Promise<void> {
+  const bucket = await bus.bucket(BUCKETS.resources);
+  const text = JSON.stringify({ version: BUILD_VERSION, form: BUILD_FORM } satisfies OperatorInfo);
+  const stored = await bucket.get(OPERATOR_INFO_KEY);
+  if (new TextDecoder().decode(stored?.value) === text) return;
+  await bucket.put(OPERATOR_INFO_KEY, new TextEncoder().encode(text));
 }
 
 function openOperatorStore(bus: Bus, time: BrokerTime, { cluster, log, observe }: RunOptions): Promise<ResourceStore> {

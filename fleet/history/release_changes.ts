@@ -81,6 +81,7 @@ export function recordingStore(
     replaceStatus: (...args) => store.replaceStatus(...args),
     create: (kind, input, ...rest) => recorded(kind, input.name, () => store.create(kind, input, ...rest)),
     replace: (kind, input, ...rest) => recorded(kind, input.name, () => store.replace(kind, input, ...rest)),
+    replaceLabels: (kind, name, ...rest) => recorded(kind, name, () => store.replaceLabels(kind, name, ...rest)),
     changeSpec: (kind, name, ...rest) => recorded(kind, name, () => store.changeSpec(kind, name, ...rest)),
     delete: (kind, name, ...rest) => recorded(kind, name, () => store.delete(kind, name, ...rest)),
   };

@@ -72,7 +72,7 @@ spec:
 
   singular: "release",
   plural: "releases",
-  aliases: ["rel"],
+  aliases: ["rel", "frel"],
   summary: "an agent version, and the devices that should run it",
   emptyHint: "see 'fleetctl apply --help' for an example",
 

@@ -44,7 +44,7 @@ spec: {groups: [production]}`,
 
   singular: "device",
   plural: "devices",
-  aliases: ["dev"],
+  aliases: ["dev", "fdev"],
   summary: "one machine; it appears when its agent first reports",
   emptyHint: "a device appears when its agent first reports",
   deleteHint: "a deleted device loses its containers; if its agent reports again, it reappears without groups",

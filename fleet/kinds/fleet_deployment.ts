@@ -62,7 +62,7 @@ spec:
 
   singular: "deployment",
   plural: "deployments",
-  aliases: ["deploy"],
+  aliases: ["deploy", "fdeploy"],
   summary: "a set of containers, and the devices that should run them",
   emptyHint: "see 'fleetctl apply --help' for an example",
   deleteHint: "devices remove a deleted deployment's containers as soon as they are online; named volumes are kept",

@@ -47,7 +47,7 @@ spec:                                         # starts immediately, and cannot b
 
   singular: "task",
   plural: "tasks",
-  aliases: ["runs", "run"],
+  aliases: ["runs", "run", "frun"],
   summary: "a one-off operating system upgrade on a set of devices",
   emptyHint: "start one with 'fleetctl task run'",
   deleteHint: "a deleted task is withdrawn from devices that have not accepted it; the others finish their upgrade",

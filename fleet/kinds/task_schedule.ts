@@ -55,7 +55,7 @@ spec:
 
   singular: "schedule",
   plural: "schedules",
-  aliases: [],
+  aliases: ["fsched"],
   summary: "a task that starts again at recurring times",
   emptyHint: "create one with 'fleetctl apply'; 'fleetctl help schedule' has an example",
   deleteHint: "the tasks of a deleted schedule are kept, and an active one continues",

@@ -34,7 +34,7 @@ import {
   resourceOfParts,
   type StoredDocument,
 } from "./resource_document.ts";
-import { checkInput, type Rewrite, rewriteEffect, specChange } from "./write_rules.ts";
+import { checkInput, labelChange, type Rewrite, rewriteEffect, specChange } from "./write_rules.ts";
 
 /** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
@@ -126,6 +126,16 @@ export class EmbeddedStore implements ResourceStore {
   ): Promise<StoreWrite<K>> {
     const change = ({ parts, resource }: StoredDocument<K>) => specChange(kind, resource, parts.spec, members);
     return await this.#rewrite(kind, name, resourceVersion, change);
+  }
+
+  replaceLabels<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    labels: ResourceInput<K>["labels"],
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>> {
+    const change = ({ parts, resource }: StoredDocument<K>) => labelChange(kind, resource, parts.spec, labels);
+    return this.#rewrite(kind, name, resourceVersion, change);
   }
 
   async #rewrite<K extends ResourceKind>(

@@ -112,6 +112,13 @@ export interface ResourceStore {
     members: SpecMembers<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
+  /** Replaces the labels only, if `resourceVersion` is the newest. Forced labels stay. */
+  replaceLabels<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    labels: ResourceInput<K>["labels"],
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>>;
   /** Replaces the status only, if `resourceVersion` is the newest. */
   replaceStatus<K extends ResourceKind>(
     kind: K,

@@ -42,6 +42,15 @@ export function specChange<K extends ResourceKind>(
   return { labels, spec: KINDS[kind].spec(document, "spec"), document };
 }
 
+export function labelChange<K extends ResourceKind>(
+  kind: K,
+  { metadata: { name }, spec }: ResourceOf[K],
+  storedSpec: unknown,
+  labels: Labels,
+): Rewrite<K> {
+  return { ...checkInput(kind, { name, labels, spec }), document: storedSpec };
+}
+
 /** What a write would change. @throws {FleetError} `E_STORE_IMMUTABLE` */
 export function rewriteEffect<K extends ResourceKind>(
   kind: K,

@@ -64,9 +64,11 @@ export function kindArgument(): Argument {
 /** Adds `devices NAME --phase PHASE`, which lists the devices behind one of a resource's counts. */
 export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: readonly string[]): Command {
   const { singular } = KINDS[kind];
+  const phase = new Option("--phase <phase>", "which devices").choices(phases).default("targets")
+    .argParser((value) => parsePhase(value, phases));
   return parent.command("devices").description(`list a ${singular}'s devices and their progress`)
     .argument("<name>", `${singular} name`, (name) => checkedName(parent, kind, name))
-    .option("--phase <phase>", `one of ${phases.join(", ")}`, (value) => parsePhase(value, phases), "targets")
+    .addOption(phase)
     .addOption(selectorOption()).addOption(outputOption());
 }
 
@@ -128,6 +130,19 @@ export function namedTargetOf(command: Command, first: string, rest: readonly st
   const target = targetOf(command, first, rest);
   const { singular, plural } = KINDS[target.kind];
   if (target.names.length === 0) command.error(`missing ${singular} name; 'fleetctl get ${plural}' lists them`);
+  return target;
+}
+
+export interface Selection {
+  readonly selector: Labels;
+  readonly all?: boolean;
+}
+
+/** Like {@link targetOf}, for a command that must not take a forgotten name to mean everything. */
+export function selectedTargetOf(command: Command, first: string, rest: readonly string[], flags: Selection): Target {
+  const target = targetOf(command, first, rest);
+  const isSelecting = flags.all === true || Object.keys(flags.selector).length > 0;
+  if (isSelecting === target.names.length > 0) command.error("give either names, or --selector or --all");
   return target;
 }
 

@@ -76,7 +76,7 @@ async function explainCommand(options: ExplainOptions, { terminal }: FleetctlWor
 }
 
 /** What a list or map holds; any other schema itself. */
-function elementOf(schema: Schema): Schema {
+export function elementOf(schema: Schema): Schema {
   const element = schema.items ?? schema.additionalProperties;
   return element === undefined ? schema : elementOf(element);
 }

@@ -6,13 +6,13 @@
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS, kindsText } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note } from "../render/terminal.ts";
 import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "./arguments.ts";
-import { isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
+import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 import { watchCommand } from "./watch.ts";
 
@@ -41,16 +41,16 @@ export function addGet(root: Command, runner: CommandRunner): void {
 
 /** Unlike `fleetctl watch`, it does not wait for a name to appear. */
 async function getAndWatch(options: Target & TableOptions, context: CommandContext, signal: AbortSignal) {
-  const [missing] = options.names.length === 0 ? [] : (await find(context.fleet.store, options)).missing;
+  const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
   if (missing !== undefined) return await notFound(options.kind, missing, context);
   return await watchCommand({ ...options, asGet: true }, context, signal);
 }
 
 export async function getCommand(options: Target & TableOptions, context: CommandContext): Promise<ExitCode> {
-  const { fleet: { store }, terminal } = context;
+  const { terminal } = context;
   const { kind, names, selector, output } = options;
   const { plural, emptyHint } = KINDS[kind];
-  const { found, missing } = await withProgress(terminal, `reading ${plural}`, () => find(store, options));
+  const { found, missing } = await findResources(options, context);
   const resources = found.filter((resource) => isSelected(resource, selector));
   const printJson = jsonPrinter(output);
   if (printJson) {
@@ -65,17 +65,6 @@ export async function getCommand(options: Target & TableOptions, context: Comman
   }
   for (const name of missing) await notFound(kind, name, context);
   return missing.length === 0 ? EXIT.ok : EXIT.notFound;
-}
-
-async function find(store: ResourceStore, { kind, names }: Target) {
-  const found = names.length === 0 ? await store.list(kind) : [];
-  const missing: string[] = [];
-  for (const name of new Set(names)) {
-    const resource = await store.get(kind, name);
-    if (resource === null) missing.push(name);
-    else found.push(resource);
-  }
-  return { found, missing };
 }
 
 async function printTable<K extends ResourceKind>(

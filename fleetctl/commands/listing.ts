@@ -15,7 +15,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render/output.ts";
 import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type DevicesOptions, suggestion, type TableOptions } from "./arguments.ts";
+import { type DevicesOptions, suggestion, type TableOptions, type Target } from "./arguments.ts";
 import type { CommandContext } from "./runner.ts";
 
 /** A resource that is not in the store matches only the empty selector. */
@@ -25,6 +25,20 @@ export function isSelected(resource: ResourceOf[ResourceKind] | undefined, selec
 
 export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R[]): Map<string, R> {
   return new Map(resources.map((resource) => [resource.metadata.name, resource]));
+}
+
+/** Reads the named resources, or all of the kind if there are no names. */
+export function findResources({ kind, names }: Target, { fleet: { store }, terminal }: CommandContext) {
+  return withProgress(terminal, `reading ${KINDS[kind].plural}`, async () => {
+    const found = names.length === 0 ? await store.list(kind) : [];
+    const missing: string[] = [];
+    for (const name of new Set(names)) {
+      const resource = await store.get(kind, name);
+      if (resource === null) missing.push(name);
+      else found.push(resource);
+    }
+    return { found, missing };
+  });
 }
 
 /** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */

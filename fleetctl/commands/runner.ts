@@ -65,6 +65,11 @@ export class CommandRunner {
     this.#flags = flags;
   }
 
+  /** A runner with the same connection options, in a changed world. */
+  with(changes: Partial<FleetctlWorld>): CommandRunner {
+    return new CommandRunner({ ...this.world, ...changes }, this.#flags);
+  }
+
   /** Runs a command that does not need NATS. */
   async standalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
     this.exitCode = await this.interruptible(() => command(options, this.world, this.world.signal));

@@ -16,11 +16,11 @@ import { renderDescription } from "../render/description.ts";
 import { note } from "../render/terminal.ts";
 import {
   kindArgument,
-  type ListOptions,
   parseSpanSeconds,
+  selectedTargetOf,
+  type Selection,
   selectorOption,
   type Target,
-  targetOf,
 } from "./arguments.ts";
 import { isSelected, notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
@@ -38,9 +38,8 @@ Examples:
   fleetctl wait devices -l site=lab --for 'jsonpath={.status.agentVersion}=1.5.0'
   fleetctl wait device/device-7 --for create`;
 
-interface WaitFlags extends Pick<ListOptions, "selector"> {
+interface WaitFlags extends Selection {
   readonly for: readonly Goal[];
-  readonly all?: boolean;
 }
 
 interface WaitOptions extends Target, WaitFlags {
@@ -58,9 +57,7 @@ export function addWait(root: Command, runner: CommandRunner): void {
     .addOption(selectorOption()).option("--all", "wait for all resources of the kind")
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], flags: WaitFlags) => {
-      const target = targetOf(root, kind, names);
-      const isSelecting = flags.all === true || Object.keys(flags.selector).length > 0;
-      if (isSelecting === target.names.length > 0) root.error("give either names, or --selector or --all");
+      const target = selectedTargetOf(root, kind, names, flags);
       if (flags.for.length > 1 && wants(flags, "delete")) {
         root.error("--for delete cannot be combined with another --for");
       }

@@ -23,6 +23,7 @@ import {
   NATS_REQUEST_TIMEOUT_MS,
   STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { isOnKubernetes, openStore } from "../../fleet/stores/open_store.ts";
 import type { OnMalformed, ResourceStore } from "../../fleet/stores/port.ts";
@@ -102,6 +103,11 @@ export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => numb
     store,
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,
+    operatorInfo: async () => {
+      const read = async () => await (await bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
+      const decoded = read().then((entry) => decodeEntry(entry, operatorInfo, DEVICE_DOCUMENT_MAX_BYTES));
+      return await orUnavailable(decoded, { kind: "unavailable" } as const);
+    },
     heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
     upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
     upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),

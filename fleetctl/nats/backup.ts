@@ -12,7 +12,8 @@ import { type Decoded, list, map, object, oneOf, optional } from "../../contract
 import { FleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
 import { BACKUP_CHUNK_BYTES } from "../../contracts/limits.ts";
-import { API_PREFIX, streamName } from "../../contracts/subjects.ts";
+import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
+import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { isFollowed } from "../../lib/bus/republish.ts";
@@ -145,7 +146,7 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
   for (const { name } of BUCKET_SPECS) {
     const found = await streamFacts(core, streamName(name));
     if (found === null) continue;
-    if (found.state.messages !== 0 && !replace) {
+    if (found.state.messages !== await versionRecords(core, name) && !replace) {
       throw conflict(
         `Cannot restore: ${name} has ${entries(found.state.messages)}; --replace deletes all current data`,
       );
@@ -156,6 +157,14 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
     throw conflict("Cannot restore: an operator or dashboard is connected; stop all of them first");
   }
   return existing;
+}
+
+/** An operator that has started on a new server leaves its version there, which is no data to protect. */
+async function versionRecords(core: BusCore, bucket: BucketName): Promise<number> {
+  if (bucket !== BUCKETS.resources) return 0;
+  const filter = { subjects_filter: keySubject(bucket, OPERATOR_INFO_KEY) };
+  const { state } = await core.apiCall(`${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`, filter, `read ${bucket}`);
+  return Object.keys((state as { subjects?: object }).subjects ?? {}).length;
 }
 
 async function isWatched(core: BusCore, bucket: BucketName): Promise<boolean> {

@@ -70,6 +70,7 @@ function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
     watch: store.watch.bind(store),
     create: (kind, { name }) => report({ write: `create${kind}`, name }),
     replace: (kind, { name, labels, spec }) => report({ write: `replace${kind}`, name, labels, spec }),
+    replaceLabels: (kind, name, labels) => report({ write: `label${kind}`, name, labels }),
     changeSpec: (kind, name, spec) => report({ write: `change${kind}`, name, spec }),
     replaceStatus: (kind, name, status) =>
       // A run whose end is never stored would end again, at a later time, on every reconcile.

@@ -164,6 +164,15 @@ function testWrites(test: RegisterTest): void {
     assertEquals((await store.get("Device", "d1"))?.spec, { groups: ["edge"] });
   });
 
+  test("replaceLabels() keeps the spec, the generation and forced labels", async (store) => {
+    const created = made(await store.create("Device", { name: "d1", labels: { a: "b" }, spec: { groups: ["edge"] } }));
+    const { resourceVersion } = created.metadata;
+    const { metadata, spec } = made(await store.replaceLabels("Device", "d1", { c: "d" }, resourceVersion));
+    assertEquals([metadata.labels, metadata.generation, spec], [{ c: "d", "device-id": "d1" }, 1, created.spec]);
+    assertEquals(await store.replaceLabels("Device", "d1", {}, resourceVersion), { ok: false, why: "conflict" });
+    assertEquals(await store.replaceLabels("Device", "d2", {}, resourceVersion), { ok: false, why: "not-found" });
+  });
+
   test("replaceStatus() leaves spec, labels and generation as they are", async (store) => {
     const created = made(await store.create("AgentRelease", { name: "stable", labels: { a: "b" }, spec: SPEC }));
     const status = sampleReleaseStatus({ targets: 3 });

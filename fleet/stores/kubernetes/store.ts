@@ -19,7 +19,7 @@ import type {
   StoreEvent,
   StoreWrite,
 } from "../port.ts";
-import { checkInput, type Rewrite, rewriteEffect, specChange } from "../write_rules.ts";
+import { checkInput, labelChange, type Rewrite, rewriteEffect, specChange } from "../write_rules.ts";
 import { type ClientOptions, KubeClient, type KubeObject, transientError } from "./client.ts";
 import type { ClusterAccess } from "./kubeconfig.ts";
 import { changeOf, collectionPath, IMPLIED_SPECS, pluralOf, resourceOf } from "./objects.ts";
@@ -105,6 +105,15 @@ export class KubernetesStore implements ResourceStore {
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
     return this.#rewrite(kind, name, resourceVersion, (resource, spec) => specChange(kind, resource, spec, members));
+  }
+
+  replaceLabels<K extends ResourceKind>(
+    kind: K,
+    name: string,
+    labels: ResourceInput<K>["labels"],
+    resourceVersion: string,
+  ): Promise<StoreWrite<K>> {
+    return this.#rewrite(kind, name, resourceVersion, (resource, spec) => labelChange(kind, resource, spec, labels));
   }
 
   async replaceStatus<K extends ResourceKind>(

@@ -5,8 +5,9 @@
  */
 import type { Command } from "commander";
 import { FleetError } from "../../../contracts/errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { counted } from "../../../fleet/display/format.ts";
+import { counted, partialList } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../../fleet/stores/port.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
@@ -55,7 +56,8 @@ export async function reviewChange<K extends ResourceKind>(
   const changed = ofKind(before, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
   const after = [...before.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
   const impact = fleetImpact(before, after, [], context.fleet.nowMs());
-  const action = `${verb} ${[...named].map((name) => qualifiedName(kind, name)).join(", ")}`;
+  const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
+  const action = `${verb} ${partialList(shown, named.size)}`;
   if (dryRun) return await terminal.out(`${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n`);
   if (impact.newAttempts === 0 && impact.workloadsChanged === 0) return;
   if (await terminal.confirm(`${action}? This would ${impactText(impact)}.`) === false) {

@@ -23,6 +23,7 @@ function contended(store: ResourceStore, times: number): ResourceStore {
       }
       return await store.replace(kind, input, version);
     },
+    replaceLabels: (kind, name, labels, version) => store.replaceLabels(kind, name, labels, version),
     changeSpec: (kind, name, members, version) => store.changeSpec(kind, name, members, version),
     replaceStatus: (kind, name, status, version) => store.replaceStatus(kind, name, status, version),
     delete: (kind, name, version) => store.delete(kind, name, version),

@@ -51,8 +51,12 @@ Deno.test("a restore keeps revisions, times and delete markers, and leaves out i
   const before = await contents(source);
   await succeeds(`${asAdmin(old)} nats backup ${old.dir}/backup`);
   const restore = `${asAdmin(fresh)} nats restore ${old.dir}/backup`;
-  await succeeds(`${restore} --with-intents`);
   const target = await fresh.connect("admin");
+  // All that an operator leaves on a new server.
+  const operator = await fresh.connect("operator");
+  await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
+  await (await operator.bucket(BUCKETS.resources)).put("operator.info", new TextEncoder().encode("{}"));
+  await succeeds(`${restore} --with-intents`);
   assertEquals(await contents(target), before);
   await fails(restore, 4, "--replace");
   await succeeds(`${restore} --replace`);

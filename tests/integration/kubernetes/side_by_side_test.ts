@@ -1,8 +1,10 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { FleetError } from "../../../contracts/errors.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
+import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
 import { deployment, release } from "../../fakes/operator_samples.ts";
 import { runSpec } from "../../fakes/task_samples.ts";
 import { installCrds } from "../../kubernetes/fleet_namespace.ts";
@@ -46,6 +48,32 @@ test("kubectl applies a run, waits for it, and cannot edit it; two operators upg
   const changed = JSON.stringify(manifest("TaskRun", "upgrade", runSpec({ deadlineSeconds: 7_200 })));
   assertStringIncludes((await fleet.tryKubectl("apply -f -", { stdin: changed })).stderr, "cannot be changed");
   assertEquals((await fleet.store.get("TaskRun", "upgrade"))?.spec.deadlineSeconds, 3_600);
+});
+
+test("label, JSONPath, get --watch and completion agree with kubectl", async (server) => {
+  await using fleet = await clusterFleet(server);
+  for (const name of ["d1", "d2", "d3"]) await fleet.store.create("Device", { name, labels: {}, spec: EDGE });
+  const terminal = new MemoryTerminal();
+  const out = terminal.out.bind(terminal);
+  // Like `| grep -m1 rack=7`. An interrupt would leave the connections open.
+  terminal.out = (text) =>
+    text.includes("rack=7") ? Promise.reject(new FleetError("Closed", { code: "E_OUTPUT_CLOSED" })) : out(text);
+  const watching = fleet.tryFleetctl("$K get fdev -w -o wide --show-labels", "", terminal);
+  await waitUntil("the list", () => terminal.stdout.includes("d3"), WAIT_MS);
+  await fleet.fleetctl("$K label device.fleet.nationtech.io/d2 example.com/rack=7");
+  assertEquals((await watching).code, EXIT.outputClosed);
+  const template = [
+    "{.items[*].metadata.name}",
+    "{.items[-1].spec}",
+    "{.items[0:3:2]['metadata.name','kind']}",
+    '{.items[?(@.metadata.labels.example\\.com/rack=="7")].metadata.name}',
+    "{.items[?(@.metadata.generation>=1)].spec.groups}",
+    "{..groups[0]}{.missing}",
+  ].join('|{"\\n"}');
+  const get = `get devices -o=jsonpath=${template}`;
+  assertEquals(await fleet.fleetctl(`$K ${get}`), await fleet.kubectl(get));
+  assertEquals(await fleet.fleetctl("$K __complete fleetctl\tget\tdevice\td"), "d1\nd2\nd3\n");
+  assertStringIncludes(await fleet.fleetctl("$K version"), "Operator:");
 });
 
 test("the manifest and commands of docs/kubernetes.md upgrade a first device", async (server) => {

@@ -1,5 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { BUILD_VERSION } from "../../../contracts/build_info.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_info.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { release } from "../../fakes/operator_samples.ts";
@@ -26,6 +28,8 @@ Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends wit
       await new ScriptedDevice(bus, "d1").publishInfo();
       const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
       await waitUntil("the device", () => store.get("Device", "d1"));
+      const info = await (await bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
+      assertEquals(operatorInfo(JSON.parse(new TextDecoder().decode(info?.value)), "").version, BUILD_VERSION);
       await bus.close();
       assertEquals(await operator.end("SIGTERM"), 0);
       assertStringIncludes(operator.stderr, "operator stopped");

@@ -1,0 +1,50 @@
+import { assertEquals, assertMatch } from "@std/assert";
+import { MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
+import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
+import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { EXIT } from "../errors.ts";
+
+Deno.test("lists take kubectl's output options", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d1", ["edge"], sampleDeviceStatus({ desiredRelease: "r" }), { site: "lab" });
+  await fleet.release("r", { targetSelector: { matchLabels: { site: "lab" } } });
+  await fleet.deployment("web");
+  const cases = {
+    "get devices -o wide": /AGE +UPDATER +ARCH .*\nd1 .* x86_64/,
+    "release devices r -owide": /UPDATER +ARCH .*\nd1 .* x86_64/,
+    "get frel -o=wide": /GROUPS +SELECTOR\nr .* edge +site=lab\n$/,
+    "get deployments -o wide": /IMAGES/,
+    "get devices -l site==lab --show-labels --no-headers": /^d1 .*site=lab.*\n$/,
+    "get devices -o jsonpath={.items[*].metadata.name}": /^d1$/,
+    "get device d1 -o jsonpath={.spec.groups}": /^\["edge"\]$/,
+    "release devices r -o jsonpath={..site}": /^lab$/,
+    "describe release r -o jsonpath={.state}": /^New$/,
+  };
+  for (const [line, pattern] of Object.entries(cases)) assertMatch((await runLine(fleet, line)).out, pattern);
+  assertEquals((await runLine(fleet, "get devices -o jsonpath={")).code, EXIT.usage);
+  assertEquals((await runLine(fleet, "get device d2 -w")).code, EXIT.notFound);
+});
+
+Deno.test("get --watch prints changes in the format of get", async () => {
+  const cases = {
+    table: /^NAME .*\nd1 .*\nd2 .*\nd1 +deleted\n$/,
+    json: /^(\{\n {2}"apiVersion"[^]*?\n\}\n){2}$/,
+    yaml: /^(---\napiVersion[^]*?){2}$/,
+    "jsonpath={.metadata.name},": /^d1,d2,$/,
+  };
+  for (const [format, pattern] of Object.entries(cases)) {
+    const fleet = await MemoryFleet.open();
+    await fleet.device("d1", []);
+    const [terminal, stop] = [new MemoryTerminal(), new AbortController()];
+    const shows = (text: string) => waitUntil(text, () => (terminal.stdout + terminal.stderr).includes(text));
+    const watching = runLine(fleet, `get devices -w -o ${format}`, { terminal, signal: stop.signal });
+    await shows("d1");
+    await fleet.device("d2", []);
+    await fleet.store.delete("Device", "d1");
+    await shows("deleted");
+    stop.abort();
+    assertEquals((await watching).code, EXIT.ok);
+    assertMatch(terminal.stdout, pattern);
+  }
+});
