@@ -26,6 +26,7 @@ const PAGES = [
   "/scripting",
   "/status",
   "/history",
+  "/kubectl",
   "/../operations/holds",
 ];
 const DOC = PAGES.map((page) => Deno.readTextFileSync(new URL(`../../docs/fleetctl${page}.md`, import.meta.url))).join(
@@ -56,6 +57,9 @@ Deno.test("docs/fleetctl.md names every command, option, count and exit code", a
     "release status",
     "release proceed",
     "wait",
+    "label",
+    "version",
+    "completion",
     "deployment devices",
     "task run",
     "task get",
