@@ -63,16 +63,15 @@ export function valueText(value: unknown): string {
 /** @throws {InvalidArgumentError} */
 export function parsePath(text: string): Path {
   const steps = scan(text.trim().replace(/^[$@]/, ""), STEP, ".field or [subscript]").map(parseStep);
-  return (value) => steps.reduce((values, step) => values.flatMap(step), [value]);
+  return (value) => steps.reduce((values, union) => union.flatMap((path) => values.flatMap(path)), [value]);
 }
 
-function parseStep([, descent, field, filter, subscript]: RegExpExecArray): Path {
-  if (descent !== undefined) return withDescendants;
-  if (field !== undefined) return field === "*" ? children : member(field.replaceAll("\\.", "."));
-  if (filter !== undefined) return parseFilter(filter.trim());
-  if (subscript === undefined) return (value) => [value];
-  const union = subscript.split(",").map((part) => parseSubscript(part.trim()));
-  return (value) => union.flatMap((path) => path(value));
+/** Several paths for a union like `[0,2]`. As in kubectl, all matches of the first come before those of the next. */
+function parseStep([, descent, field, filter, subscript]: RegExpExecArray): Path[] {
+  if (descent !== undefined) return [withDescendants];
+  if (field !== undefined) return [field === "*" ? children : member(field.replaceAll("\\.", "."))];
+  if (filter !== undefined) return [parseFilter(filter.trim())];
+  return subscript?.split(",").map((part) => parseSubscript(part.trim())) ?? [(value) => [value]];
 }
 
 function parseSubscript(text: string): Path {
