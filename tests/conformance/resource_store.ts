@@ -7,12 +7,10 @@ import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/asser
 import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/limits.ts";
-import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
-import type { ResourceKind } from "../../contracts/resource.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../fakes/memory_fleet.ts";
 import { deployment, release } from "../fakes/operator_samples.ts";
 import { testImmutableSpec } from "./immutable_spec.ts";
-import { EventTaker, type StoreWorld } from "./resource_store_world.ts";
+import { EventTaker, made, type RegisterTest, type StoreWorld } from "./resource_store_world.ts";
 
 const SPEC = release({ name: "stable" }).spec;
 const WORKLOAD = deployment({ name: "web" }).spec;
@@ -47,14 +45,6 @@ export function testResourceStore<C = undefined>(
   testChanges(test);
   testWatch(test);
   testImmutableSpec(test);
-}
-
-type RegisterTest = (name: string, body: (store: ResourceStore, world: StoreWorld) => Promise<void>) => void;
-
-/** The resource that a write made. */
-function made<K extends ResourceKind>(write: StoreWrite<K>): Extract<StoreWrite<K>, { ok: true }>["resource"] {
-  assert(write.ok, write.ok ? "" : write.why);
-  return write.resource;
 }
 
 async function problemOf(work: () => Promise<unknown>): Promise<[code: string, field: string | undefined]> {

@@ -3,10 +3,11 @@
  *
  * @module
  */
+import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
 import { resourceKey } from "../../fleet/stores/resource_document.ts";
 import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import type { Bus } from "../../lib/bus/port.ts";
@@ -19,6 +20,14 @@ export interface StoreWorld {
   /** What the store reported as unreadable, as `kind name`. */
   readonly malformed: readonly string[];
   close(): Promise<void>;
+}
+
+export type RegisterTest = (name: string, body: (store: ResourceStore, world: StoreWorld) => Promise<void>) => void;
+
+/** The resource that a write made. */
+export function made<K extends ResourceKind>(write: StoreWrite<K>): Extract<StoreWrite<K>, { ok: true }>["resource"] {
+  assert(write.ok, write.ok ? "" : write.why);
+  return write.resource;
 }
 
 /**
