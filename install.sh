@@ -1093,7 +1093,12 @@ put_agent() {
 
 # Runs the same self-test as the updater, while the current agent keeps running. The last line of output is the report,
 # or the error of a program that failed earlier.
-self_test() { as_agent -- "$root$agent_path" --self-test --config "$root$CONFIG/agent.json"; }
+self_test() {
+  # The token issuer may be reachable only through the agent's proxy.
+  test_environment=$(property_of fleet-agent.service Environment | grep -i _proxy= || :)
+  as_agent ${test_environment:+"--property=Environment=$test_environment"} -- \
+    "$root$agent_path" --self-test --config "$root$CONFIG/agent.json"
+}
 self_test_failure() {
   tail -n 1 "$work/output" | sed 's/.*"name":"\([^"]*\)","result":"failed","reason":"\([^"]*\).*/\1: \2/' | printable
 }

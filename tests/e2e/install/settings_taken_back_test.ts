@@ -63,6 +63,16 @@ Deno.test("install.sh switches the agent of a device whose updater cannot answer
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.1.0`);
   }));
 
+Deno.test("install.sh gives the self-test the agent's proxy", () =>
+  InstallWorld.use(async (world) => {
+    const release = await installed(world);
+    const variables = 'https_proxy=http://proxy.invalid "no_proxy=a.invalid *.b.invalid"';
+    await world.tell("environment", variables);
+    assertEquals((await world.live(["--from", release, "--switch-agent"])).code, 0);
+    const selfTest = (await world.orders()).find((order) => /^systemd-run .*--self-test/.test(order));
+    assertStringIncludes(selfTest ?? "", ` --property=Environment=${variables} -- `);
+  }));
+
 Deno.test("install.sh leaves the agent to an upgrade that began during the self-test", () =>
   InstallWorld.use(async (world) => {
     const release = await installed(world);

@@ -61,10 +61,19 @@ Deno.test("an agent with a key file", (t) =>
     });
 
     await t.step("passes the self-test only with a token of its own", async () => {
-      await configure({ bounds: { natsRetryWindowMs: 2_000 } });
-      const failing = device.start("--self-test");
-      assertEquals(await failing.end(), 1);
-      assertStringIncludes(failing.output, '"failureClass":"environment"');
+      await configure({ bounds: { natsRetryWindowMs: 1_000, natsConnectTimeoutMs: 1_000 } });
+      const answer = Promise.withResolvers<void>();
+      const hangs = () => answer.promise.then(() => new Response());
+      try {
+        for (const fault of [issuer.fault, hangs, () => new Response("<h1>Maintenance</h1>")]) {
+          issuer.fault = fault;
+          const failing = device.start("--self-test");
+          assertEquals(await failing.end(), 1);
+          assertEquals(failing.output.match(/"failureClass":"\w+"/g)?.join(), '"failureClass":"environment"');
+        }
+      } finally {
+        answer.resolve();
+      }
       issuer.fault = undefined;
       await configure();
       assertEquals(await device.start("--self-test").end(), 0);
