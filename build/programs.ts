@@ -73,6 +73,8 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
     entryPoint: "operator/main.ts",
     permissions: [
       "--allow-read",
+      // For the auth callout's copy of the issuer's keys. The operator gives this up at once.
+      "--allow-write",
       "--allow-net",
       EXEC_PLUGINS,
       `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,

@@ -97,6 +97,7 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
 }
 
 async function main(invocation: Invocation, log: Logger, signal: AbortSignal): Promise<number> {
+  if (invocation.kind !== "auth-callout") Deno.permissions.revokeSync({ name: "write" });
   switch (invocation.kind) {
     case "help":
       print(HELP_TEXT);

@@ -35,7 +35,7 @@ export const tokenSettings = object({
   algorithms: optional(list(oneOf(ALGORITHMS), ALGORITHMS.length, 1)),
   /** Default: from the issuer's discovery document. */
   jwksUrl: optional(issuerUrl),
-  /** A copy of the issuer's keys, for a start while the issuer is unreachable. */
+  /** Where the callout saves the issuer's keys, for a start while the issuer is unreachable. */
   jwksFile: optional(absolutePath),
   /** PEM roots for the issuer, trusted in addition to the system's. */
   caFile: optional(absolutePath),

@@ -134,7 +134,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
       signingKeyFile: `${plan.targetDir}/${seedFile("signing")}`,
       encryptionKeyFile: `${plan.targetDir}/${seedFile("encryption")}`,
       // Claims that were adapted to another kind of issuer stay too.
-      tokens: isSameIssuer ? before : tokens,
+      tokens: { jwksFile: `${plan.dataDir}/callout/jwks.json`, ...(isSameIssuer ? before : tokens) },
     });
   }
   forFleetctl("dashboard", USERS.dashboard);

@@ -1,6 +1,6 @@
 /**
  * `fleet-operator auth-callout`: the server asks it about each device's login, and it answers with that device's
- * permissions or a refusal. It keeps no state, so any number can run side by side.
+ * permissions or a refusal. Callouts share no state, so any number can run side by side.
  *
  * @module
  */
@@ -20,6 +20,7 @@ import type { CalloutConfig } from "./config.ts";
 import { fetchKeySet, IssuerKeys } from "./issuer_keys.ts";
 import { LOGIN_SUBJECT, type LoginRequest, openRequest, sealAnswer, SERVER_KEY_HEADER } from "./login_protocol.ts";
 import { LoginQueue, type Waiting } from "./login_queue.ts";
+import { saveKeys } from "./saved_keys.ts";
 import { verifyToken } from "./verify_token.ts";
 
 interface Login extends Waiting {
@@ -44,7 +45,14 @@ export class Callout implements Monitored {
   constructor(config: CalloutConfig, log: Logger) {
     const { bounds, savedKeySet: initial, tokens } = this.#config = config;
     this.#log = log;
-    this.#issuerKeys = new IssuerKeys({ fetch: (signal) => fetchKeySet(tokens, signal), initial, bounds, clock, log });
+    this.#issuerKeys = new IssuerKeys({
+      fetch: (signal) => fetchKeySet(tokens, signal),
+      save: (keys) => saveKeys(tokens, keys),
+      initial,
+      bounds,
+      clock,
+      log,
+    });
     this.#queue = new LoginQueue({
       handle: (login) => this.#answer(login),
       onDrop: () => this.#onDrop(),

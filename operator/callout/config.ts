@@ -6,29 +6,17 @@
 import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import {
-  CALLOUT_REQUEST_AGE_MAX_MS,
-  ISSUER_KEYS_GAP_MS,
-  ISSUER_KEYS_REFRESH_MS,
-  ISSUER_RESPONSE_MAX_BYTES,
-} from "../../contracts/limits.ts";
+import { CALLOUT_REQUEST_AGE_MAX_MS, ISSUER_KEYS_GAP_MS, ISSUER_KEYS_REFRESH_MS } from "../../contracts/limits.ts";
 import { tokenSettings } from "../../fleet/identity/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import { natsSecretFiles, natsSettings } from "../../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../../lib/config/bounds.ts";
-import {
-  ConfigError,
-  MODE_WORLD_WRITABLE,
-  readConfig,
-  readGuardedFile,
-  readSecretFile,
-  requireSecrets,
-} from "../../lib/config/read_config.ts";
-import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
+import { ConfigError, readConfig, readSecretFile, requireSecrets } from "../../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../../lib/log.ts";
 import { listenerSettings } from "../metrics/listener.ts";
-import { type KeySet, keySet } from "./issuer_keys.ts";
+import type { KeySet } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
+import { readSavedKeys } from "./saved_keys.ts";
 
 /** The compiled limits, which `bounds` may lower. */
 export const CALLOUT_BOUNDS = {
@@ -62,7 +50,7 @@ export interface CalloutConfig extends CalloutSettings {
 /** @throws {ConfigError} listing every problem */
 export async function loadCalloutConfig(path: string): Promise<CalloutConfig> {
   const settings = await readConfig(path, calloutSettings);
-  const { encryptionKeyFile, nats, signingKeyFile, tokens: { jwksFile } } = settings;
+  const { encryptionKeyFile, nats, signingKeyFile, tokens } = settings;
   await requireSecrets(path, [
     ...natsSecretFiles(nats),
     { field: "signingKeyFile", path: signingKeyFile, check: (seed) => new SigningKey(seed) },
@@ -75,15 +63,8 @@ export async function loadCalloutConfig(path: string): Promise<CalloutConfig> {
       signing: new SigningKey(await readSecretFile(signingKeyFile)),
       encryption: new EncryptionKey(await readSecretFile(encryptionKeyFile)),
     },
-    savedKeySet: jwksFile === undefined ? null : await readKeySet(path, jwksFile),
+    savedKeySet: await readSavedKeys(tokens).catch((error) => {
+      throw new ConfigError(path, [`tokens.jwksFile: ${errorText(error)}`]);
+    }),
   };
-}
-
-async function readKeySet(configPath: string, path: string): Promise<KeySet> {
-  try {
-    const guard = { what: "the key set", maxBytes: ISSUER_RESPONSE_MAX_BYTES, forbiddenMode: MODE_WORLD_WRITABLE };
-    return keySet(parseWrittenJson(writtenText(await readGuardedFile(path, guard))).value);
-  } catch (error) {
-    throw new ConfigError(configPath, [`tokens.jwksFile: ${errorText(error)}`]);
-  }
 }

@@ -6,7 +6,7 @@
  */
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from "jose";
 import { object, parseJson } from "../../contracts/codec.ts";
-import { errorText } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
@@ -16,6 +16,7 @@ import type { Logger } from "../../lib/log.ts";
 
 export interface KeySet {
   readonly find: JWTVerifyGetKey;
+  readonly keys: JSONWebKeySet["keys"];
   readonly ids: readonly (string | undefined)[];
 }
 
@@ -24,7 +25,7 @@ export function keySet(document: unknown): KeySet {
   const find = createLocalJWKSet(document as JSONWebKeySet);
   const { keys } = document as JSONWebKeySet;
   if (keys.length === 0) throw new Error("the key set is empty");
-  return { find, ids: keys.map(({ kid }) => kid) };
+  return { find, keys, ids: keys.map(({ kid }) => kid) };
 }
 
 const discovery = object({ issuer: issuerUrl, jwks_uri: issuerUrl });
@@ -51,6 +52,8 @@ interface IssuerKeysOptions {
   readonly fetch: (signal: AbortSignal) => Promise<KeySet>;
   /** Used until the first fetch succeeds. */
   readonly initial: KeySet | null;
+  /** Keeps a changed set for the next start. */
+  readonly save: (keys: KeySet) => Promise<void>;
   readonly bounds: { readonly keysGapMs: number; readonly keysRefreshMs: number };
   readonly clock: Clock;
   readonly log: Logger;
@@ -60,12 +63,13 @@ export class IssuerKeys {
   readonly #options: IssuerKeysOptions;
   readonly #wakeUp: WakeUp;
   #current: KeySet | null;
+  #saved: KeySet | null;
   #nextFetch = Promise.withResolvers<void>();
 
   constructor(options: IssuerKeysOptions) {
     this.#options = options;
     this.#wakeUp = new WakeUp(options.clock);
-    this.#current = options.initial;
+    this.#current = this.#saved = options.initial;
   }
 
   get current(): KeySet | null {
@@ -91,9 +95,24 @@ export class IssuerKeys {
         if (!signal.aborted) log.state("keys", "cannot fetch the issuer's keys", fields, "warn");
       }
       fetched.resolve();
+      await this.#save();
       await pause(clock, keysGapMs, signal);
       await this.#wakeUp.pause(keysRefreshMs - keysGapMs, signal);
     }
     this.#nextFetch.resolve();
+  }
+
+  async #save(): Promise<void> {
+    const { log, save } = this.#options;
+    const current = this.#current;
+    if (current === null || JSON.stringify(current.keys) === JSON.stringify(this.#saved?.keys)) return;
+    try {
+      await save(current);
+      this.#saved = current;
+    } catch (error) {
+      // Not the message, which names a new temporary file each time.
+      const fields = { code: isFleetError(error) ? error.code : errorText(error), keyIds: current.ids };
+      log.state("save", "cannot write tokens.jwksFile", fields, "warn");
+    }
   }
 }

@@ -8,11 +8,14 @@ import { assert, assertEquals } from "@std/assert";
 import { fileURLToPath } from "node:url";
 import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { errorText } from "../../../contracts/errors.ts";
+import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
+import { TestIssuer } from "../../identity/test_issuer.ts";
 import { ProcessFixture } from "../../integration/agent/agent_process.ts";
 import { FleetctlWorld } from "../../integration/fleetctl/fleetctl_world.ts";
 import { startTlsNatsServer } from "../../nats/tls_server.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { startArtifactHost } from "../../tls/artifact_host.ts";
+import { forwardingProxy } from "../../tls/forwarding_proxy.ts";
 import { createTestAuthority } from "../../tls/test_authority.ts";
 
 const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
@@ -87,13 +90,39 @@ async function trustsSystem(fixture: ProcessFixture): Promise<string | null> {
   return agent.output.includes("there is no such bucket") ? null : agent.output;
 }
 
+/** A token issuer, and the variables that lead to it through a proxy. */
+async function proxiedIssuer(directory: string) {
+  const stack = new AsyncDisposableStack();
+  const authority = await createTestAuthority();
+  const caFile = `${directory}/issuer-ca.pem`;
+  await Deno.writeTextFile(caFile, authority.caCert);
+  const issuer = stack.use(new TestIssuer({ tls: await authority.issue() }));
+  const proxy = stack.use(forwardingProxy());
+  const env = { https_proxy: `http://127.0.0.1:${proxy.port}`, no_proxy: "", NO_PROXY: "" };
+  return { issuer, proxy, caFile, env, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+}
+
+/** Starts an agent and says why it gets no access token; null when it does. */
+async function getsToken(fixture: ProcessFixture): Promise<string | null> {
+  const agent = fixture.start();
+  const ended = () => agent.code !== undefined || /(got an|cannot renew the) access token/.test(agent.output);
+  await waitUntil("the token request", ended, 60_000);
+  await agent.stop();
+  return agent.output.includes("got an access token") ? null : agent.output;
+}
+
 Deno.test("fleet-agent has the least permissions: without any one it is not ready, or does not report", () =>
   ProcessFixture.use(async (fixture) => {
     await using tls = await startTlsNatsServer();
+    await using remote = await proxiedIssuer(fixture.root);
+    const identity = { ...await remote.issuer.enroll("a", `${fixture.root}/key.json`), caFile: remote.caFile };
     await assertLeast("fleet-agent", async (permissions) => {
       const bootId = crypto.randomUUID();
       fixture.permissions = permissions;
-      fixture.environment = { FLEET_AGENT_BOOT_ID: bootId, SSL_CERT_FILE: tls.caFile };
+      fixture.environment = { FLEET_AGENT_BOOT_ID: bootId, SSL_CERT_FILE: tls.caFile, ...remote.env };
+      await fixture.configure({ identity, nats: { user: undefined, passwordFile: undefined } });
+      const noToken = await getsToken(fixture);
+      if (noToken !== null) return noToken;
       await fixture.configure({ bounds: { natsRetryWindowMs: 2_000 } });
       const problem = await reports(fixture, bootId);
       if (problem !== null) return problem;
@@ -103,6 +132,7 @@ Deno.test("fleet-agent has the least permissions: without any one it is not read
       await fixture.configure({ podman: { enabled: true } });
       return await looksForPodman(fixture);
     });
+    assert(remote.proxy.asked.length > 0);
   }));
 
 const PLUGIN_RAN = "the exec plugin false exited";
@@ -120,36 +150,54 @@ users: [{name: a, user: {exec: {apiVersion: client.authentication.k8s.io/v1, com
   return `${home}/.kube/config`;
 }
 
-Deno.test("fleet-operator has the least permissions: without any one it does not read its fleet", async () => {
+Deno.test("fleet-operator has the least permissions: without any one it reads no fleet or saves no keys", async () => {
   await using tls = await startTlsNatsServer({ jetStream: true });
   const path = `${tls.directory}/operator.json`;
   const kubeconfig = await writeKubeconfig(tls.directory);
-  const logs = async (wanted: string, permissions: readonly string[], kubernetes?: object) => {
-    await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, fleetSize: 10, kubernetes }));
+  await using remote = await proxiedIssuer(tls.directory);
+  const run = async (permissions: readonly string[], settings: object, ...command: string[]) => {
+    await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, ...settings }));
     const { entryPoint } = PROGRAMS["fleet-operator"];
     const child = new Deno.Command(Deno.execPath(), {
-      args: ["run", "--quiet", "--no-prompt", ...permissions, `${ROOT}${entryPoint}`, "--config", path],
-      env: { SSL_CERT_FILE: tls.caFile, KUBERNETES_SERVICE_HOST: "" },
+      args: ["run", "--quiet", "--no-prompt", ...permissions, `${ROOT}${entryPoint}`, ...command, "--config", path],
+      env: { SSL_CERT_FILE: tls.caFile, KUBERNETES_SERVICE_HOST: "", ...remote.env },
       stdin: "null",
       stdout: "null",
       stderr: "piped",
     }).spawn();
     let said = "";
+    // Each is the end of what there is to see.
+    const hasSaidAll = () => /caches are synced|cannot connect|cannot watch|the issuer's keys/.test(said);
     for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) {
+      const isStopping = hasSaidAll();
       said += text;
-      // Each is the end of what there is to see.
-      if (/caches are synced|cannot connect|cannot watch/.test(said)) child.kill("SIGTERM");
+      if (!isStopping && hasSaidAll()) child.kill("SIGTERM");
     }
     await child.status;
+    return said;
+  };
+  const logs = async (wanted: string, permissions: readonly string[], kubernetes?: object) => {
+    const said = await run(permissions, { fleetSize: 10, kubernetes });
     return said.includes(wanted) ? null : said;
+  };
+  const seeds = { signingKeyFile: `${tls.directory}/signing`, encryptionKeyFile: `${tls.directory}/encryption` };
+  await Deno.writeTextFile(seeds.signingKeyFile, newCalloutSeed("signing"), { mode: 0o600 });
+  await Deno.writeTextFile(seeds.encryptionKeyFile, newCalloutSeed("encryption"), { mode: 0o600 });
+  const savesKeys = async (permissions: readonly string[]) => {
+    const jwksFile = `${tls.directory}/${crypto.randomUUID()}`;
+    const tokens = { ...remote.issuer.tokenSettings, caFile: remote.caFile, jwksFile };
+    const said = await run(permissions, { ...seeds, tokens }, "auth-callout");
+    return await Deno.stat(jwksFile).then(() => null, () => said);
   };
   await assertLeast(
     "fleet-operator",
     async (permissions) =>
-      await logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }) ??
+      await savesKeys(permissions) ??
+        await logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }) ??
         await logs(PLUGIN_RAN, permissions, { kubeconfig }) ??
         await logs("caches are synced", permissions),
   );
+  assert(remote.proxy.asked.length > 0);
 });
 
 Deno.test("fleetctl has the least permissions: without any one it does not get, apply, help or fetch", async () => {

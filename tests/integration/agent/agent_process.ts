@@ -157,12 +157,14 @@ export class ProcessFixture {
       nats?: Record<string, unknown>;
       bounds?: Record<string, number>;
       podman?: Record<string, unknown>;
+      identity?: object;
     } = {},
   ): Promise<void> {
     const document = {
       deviceId: DEVICE_ID,
       root: this.root,
       ...(changes.podman === undefined ? {} : { podman: changes.podman }),
+      identity: changes.identity,
       nats: {
         servers: [this.nats.url],
         user: DEVICE_ID,

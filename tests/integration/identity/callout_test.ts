@@ -152,7 +152,7 @@ Deno.test("the auth callout", async (t) => {
   await t.step("shares the logins with others, but only once it has keys", async () => {
     await using first = await readyCallout(plane);
     issuer.fault = unavailable;
-    await using second = await runCallout(plane, { metrics: { port: 0 } });
+    await using second = await runCallout(plane, { metrics: { port: 0 }, savedKeySet: null });
     const { port } = JSON.parse(await second.logged("serving metrics"));
     const get = async (path: string) => await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
     assertEquals(await get("/readyz"), "waiting for the issuer's keys\n");
@@ -192,7 +192,19 @@ Deno.test("the auth callout", async (t) => {
       JSON.stringify({ ...settings, ...changes, tokens: { ...settings.tokens, ...tokens } }),
     );
 
-  await t.step("starts from saved keys while the issuer is down", async () => {
+  await t.step("remembers the latest keys across a restart, unless the issuer is another one", async () => {
+    issuer.rotate();
+    await using before = await readyCallout(plane);
+    await logIn(plane);
+    await before.stop();
+    issuer.fault = unavailable;
+    await using _ = await readyCallout(plane);
+    await logIn(plane);
+    await configure({}, { issuer: `${issuer.url}/other` });
+    assertEquals((await loadCalloutConfig(plane.calloutConfig)).savedKeySet, null);
+  });
+
+  await t.step("starts from keys that a person saved while the issuer is down", async () => {
     const jwksFile = `${plane.dir}/jwks.json`;
     await Deno.writeTextFile(jwksFile, JSON.stringify(issuer.keySet), { mode: 0o644 });
     await configure({}, { jwksFile });

@@ -75,7 +75,7 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
     .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId)
     .replaceAll(":4222", `:${port}`).replace(`--host ${HOST}`, `$& --listen 127.0.0.1 --port ${port}`);
   const blocks = Array.from(page.matchAll(/```sh\n([^]*?)```/g), ([, block = ""]) => block);
-  return { boot, blocks, token: addManagementApi(issuer) };
+  return { boot, blocks, issuer, token: addManagementApi(issuer) };
 }
 
 async function assertLaterChanges(server: Device): Promise<void> {
@@ -105,7 +105,7 @@ export const PRODUCTION_GUIDE: Scenario = {
   async run(lab, note) {
     await lab.device.shutDown("poweroff");
     await using stack = new AsyncDisposableStack();
-    const { boot, blocks, token } = await prepare(lab, stack);
+    const { boot, blocks, issuer, token } = await prepare(lab, stack);
     const next = (where: string) => {
       assertMatch(blocks[0] ?? "", new RegExp(`^# On the ${where}\n`));
       return blocks.shift() ?? "";
@@ -127,6 +127,10 @@ export const PRODUCTION_GUIDE: Scenario = {
     note("securedFleetSeconds", Math.round((performance.now() - startMs) / 1_000));
 
     await assertLaterChanges(server);
+    issuer.fault = () => new Response(null, { status: 503 });
+    await server.sh("systemctl restart fleet-callout");
+    await device.sh("systemctl restart fleet-agent");
+    issuer.fault = undefined;
     await type(server, next("server"));
     await copy("backup", server, spare);
     await server.cut();
