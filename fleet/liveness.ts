@@ -48,7 +48,9 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   if (heartbeatAtMs === null) {
     // The bucket is in memory: a broker that restarted has lost it, and every device gets time to be heard again.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
-    return { ...became("Unknown", nowMs, previous), recheckAtMs: null };
+    // A device that was already silent keeps its time. Otherwise all such devices would seem to have stopped together.
+    const sinceMs = unchanged.liveness === "Online" ? nowMs : unchanged.sinceMs;
+    return { liveness: "Unknown", sinceMs, recheckAtMs: null };
   }
   const silenceMs = nowMs - heartbeatAtMs;
   // Hysteresis: a silent device needs a fresh heartbeat, so that operators with slightly different clocks agree.

@@ -57,8 +57,12 @@ Deno.test("a lost device stays lost until it is heard, and is stale when its pha
 Deno.test("without heartbeats at all a device is unknown, never lost", () => {
   const previous = was("Online");
   assertEquals(judge({ openPhaseAtMs: 0, previous }), ["Unknown", START, null]);
-  assertEquals(judge({ openPhaseAtMs: 0, previous: was("Lost") }), ["Unknown", START, null]);
+  assertEquals(judge({ openPhaseAtMs: 0, previous: was("Lost") }), ["Unknown", 1, null]);
   assertEquals(judge({}), ["Unknown", START, null]);
+});
+
+Deno.test("a silence keeps its start when a restart of NATS erases the heartbeats", () => {
+  assertEquals(judge({ previous: was("Stale", 7) }), ["Unknown", 7, null]);
 });
 
 Deno.test("a watch that has just begun lets the last answer stand for the time of a silence", () => {
