@@ -7,6 +7,7 @@
 
 export * from "./limits_artifacts.ts";
 export * from "./limits_control_plane.ts";
+export * from "./limits_dashboard.ts";
 export * from "./limits_deployments.ts";
 export * from "./limits_findings.ts";
 export * from "./limits_fleetctl.ts";

@@ -47,11 +47,20 @@ export async function runDemo({ directory, screen, keep, auth, kubernetes, signa
   if (world.cluster) screen.lines(`Its resources are in the Kubernetes API server at ${world.cluster.server.url}.\n`);
   const board = new Board(world.fleet, screen);
   try {
+    await using dashboard = await world.fleetctl.dashboard().catch(async (error) => {
+      await throwIfStopping(signal);
+      throw error;
+    });
+    const invitation = `Watch it in a browser${keep ? "" : " (--keep leaves it running)"}:\n  ${dashboard.url}\n`;
+    screen.lines(invitation);
     const story = new Story(world, screen, board, signal);
     await runChapters(story);
     if (story.passed) printFigures(story, performance.now() - startMs);
     printOutcome(story);
-    if (keep) await stayUp(story);
+    if (keep) {
+      screen.lines(`\n${invitation}`);
+      await stayUp(story);
+    }
     return story.passed;
   } finally {
     screen.activity("stopping the fleet");

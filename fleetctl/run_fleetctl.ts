@@ -13,6 +13,7 @@ import { addApply } from "./commands/apply.ts";
 import { collect, parseTimeout } from "./commands/arguments.ts";
 import { addArtifact } from "./commands/artifact.ts";
 import { addCompletion } from "./commands/completion.ts";
+import { addDashboard } from "./commands/dashboard.ts";
 import { addDelete } from "./commands/delete.ts";
 import { addDeployment } from "./commands/deployment.ts";
 import { addDescribe } from "./commands/describe.ts";
@@ -36,7 +37,14 @@ import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
 
 /** Under the headings of the help, and in its order. */
 const COMMANDS = {
-  "Inspect the fleet:": [addStatus, addGet, addDescribe, addWatch, addWait],
+  "Inspect the fleet:": [
+    addStatus,
+    (root: Command, runner: CommandRunner) => addDashboard(root, runner, runFleetctl),
+    addGet,
+    addDescribe,
+    addWatch,
+    addWait,
+  ],
   "Change resources:": [addApply, addLabel, addDelete],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addNats, addExport, addImport],
@@ -50,6 +58,7 @@ ${RESOURCE_KINDS.map((kind) => `  ${KINDS[kind].singular.padEnd(12)}${KINDS[kind
 const FOOTER = `
 Getting started:
   fleetctl status                                 see whether anything needs you
+  fleetctl dashboard                              the same in a browser, live and with buttons
   fleetctl get devices                            list the devices and their health
   fleetctl apply -f device-1.yaml                 put a device in a group
   fleetctl label device device-1 canary=true      let it go first in every rollout

@@ -11,6 +11,7 @@ import { usageError } from "../lib/program.ts";
 /** Used without `--config`. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";
 export const CALLOUT_CONFIG_PATH = "/etc/harmony-fleet/callout.json";
+export const DASHBOARD_CONFIG_PATH = "/etc/harmony-fleet/dashboard.json";
 
 /** What `--help` prints. */
 export const HELP_TEXT = `fleet-operator ${BUILD_VERSION}: decides which device runs which version of the agent.
@@ -20,9 +21,10 @@ Usage:
   fleet-operator [--config FILE] --observe  write nothing: print what would be written, one JSON line per write
   fleet-operator auth-callout [--config FILE]
                                             check the devices' access tokens for NATS (any number may run at once)
+  fleet-operator dashboard [--config FILE]  serve a read-only web page of the fleet, for a login proxy
 
 Options:
-  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH}, or callout.json there for auth-callout)
+  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH}, or callout.json or dashboard.json there)
   --observe      preview changes, for example after restoring NATS from a backup; stop with Ctrl-C
   --version      print the version and build type
   --help         print this text
@@ -46,16 +48,16 @@ Examples:
 export type Invocation =
   | { readonly kind: "help" }
   | { readonly kind: "version" }
-  | { readonly kind: "auth-callout"; readonly configPath: string }
+  | { readonly kind: "auth-callout" | "dashboard"; readonly configPath: string }
   | { readonly kind: "run"; readonly configPath: string; readonly observe: boolean };
 
 /** Parses the arguments after the program name. @throws {FleetError} `E_USAGE` */
 export function parseCommandLine(args: readonly string[]): Invocation {
-  const isCallout = args[0] === "auth-callout";
+  const service = args[0] === "auth-callout" || args[0] === "dashboard" ? args[0] : undefined;
   let values;
   try {
     values = parseArgs({
-      args: args.slice(isCallout ? 1 : 0),
+      args: args.slice(service ? 1 : 0),
       options: {
         config: { type: "string" },
         observe: { type: "boolean" },
@@ -69,8 +71,9 @@ export function parseCommandLine(args: readonly string[]): Invocation {
   if (values.help === true) return { kind: "help" };
   if (values.version === true) return { kind: "version" };
   if (values.config === "") throw usage("Cannot use --config: the file name is empty");
-  if (isCallout && values.observe === true) throw usage("Cannot use --observe with auth-callout");
-  if (isCallout) return { kind: "auth-callout", configPath: values.config ?? CALLOUT_CONFIG_PATH };
+  if (service && values.observe === true) throw usage(`Cannot use --observe with ${service}`);
+  if (service === "dashboard") return { kind: service, configPath: values.config ?? DASHBOARD_CONFIG_PATH };
+  if (service === "auth-callout") return { kind: service, configPath: values.config ?? CALLOUT_CONFIG_PATH };
   return { kind: "run", configPath: values.config ?? DEFAULT_CONFIG_PATH, observe: values.observe ?? false };
 }
 

@@ -76,7 +76,7 @@ export type OperatorBounds = Required<Decoded<typeof bounds>>;
 /** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups`. */
 export const GROUP_SOURCES = ["device-spec", "bucket"] as const;
 
-const kubernetesSettings = refined(
+export const kubernetesSettings = refined(
   object({
     /** Default the pod's service account. */
     kubeconfig: optional(absolutePath),

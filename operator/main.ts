@@ -16,6 +16,7 @@ import { Callout } from "./callout/callout.ts";
 import { loadCalloutConfig } from "./callout/config.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import { clusterOf, loadConfig, type OperatorConfig } from "./config.ts";
+import { loadDashboardConfig, serveDashboard } from "./dashboard.ts";
 import { runOperator } from "./run_operator.ts";
 import { logStatesMax } from "./runtime/documents.ts";
 
@@ -74,6 +75,15 @@ async function runCallout(configPath: string, startLog: Logger, signal: AbortSig
   return EXIT_CODES.ok;
 }
 
+async function runDashboard(configPath: string, startLog: Logger, signal: AbortSignal): Promise<number> {
+  const config = await loadDashboardConfig(configPath).catch((error) => failToLoad(error, startLog));
+  const cluster = await clusterOf(config);
+  if (cluster?.exec === undefined) forbidSubprocesses();
+  const log = createLogger({ level: config.logLevel ?? "info", fields: { program: "fleet-operator dashboard" } });
+  await serveDashboard(config, cluster, log, signal);
+  return EXIT_CODES.ok;
+}
+
 async function run(configPath: string, observe: boolean, startLog: Logger, signal: AbortSignal): Promise<number> {
   const config = await loadConfig(configPath).catch((error) => failToLoad(error, startLog));
   const cluster = await clusterOf(config);
@@ -107,6 +117,8 @@ async function main(invocation: Invocation, log: Logger, signal: AbortSignal): P
       return EXIT_CODES.ok;
     case "auth-callout":
       return await runCallout(invocation.configPath, log, signal);
+    case "dashboard":
+      return await runDashboard(invocation.configPath, log, signal);
     case "run":
       return await run(invocation.configPath, invocation.observe, log, signal);
   }
@@ -119,7 +131,7 @@ if (import.meta.main) {
     args: Deno.args,
     log,
     parse: parseCommandLine,
-    isService: ({ kind }) => kind === "run" || kind === "auth-callout",
+    isService: ({ kind }) => kind !== "help" && kind !== "version",
     main: (invocation, signal) => main(invocation, log, signal),
   });
 }

@@ -88,7 +88,7 @@ function shortTime(time: string, nowMs: number): string {
 }
 
 /** Empty if the operator does not accept the schedule. */
-function nextTicks({ spec, status }: TaskSchedule, nowMs: number): string[] {
+export function nextTicks({ spec, status }: TaskSchedule, nowMs: number): string[] {
   if (spec.template.targetSelector.matchExpressions !== undefined) return [];
   return readTicks(spec.schedule).ticks?.nextThree(Math.max(nowMs, handledUntilMs(status))) ?? [];
 }

@@ -5,12 +5,9 @@
  */
 import type { Command } from "commander";
 import type { AgentRelease, AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import { ageOf, counted, kebab } from "../../fleet/display/format.ts";
-import { deviceReason, deviceState } from "../../fleet/kinds/device.ts";
-import type { Labels } from "../../fleet/kinds/kind.ts";
+import { devicesInPhase, RELEASE_PHASE_NAMES, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
+import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { FAILING_STATES, failureOf, TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
 import { retryOnConflict, writeOnce } from "./changes/write.ts";
@@ -18,7 +15,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { listEnvelope } from "../render/output.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { addDevicesCommand, type DevicesOptions, targetOf } from "./arguments.ts";
-import { isSelected, notFound, printTargets } from "./listing.ts";
+import { notFound, printTargets } from "./listing.ts";
 import { addReleaseHistory } from "./history.ts";
 import { addRolloutCommands } from "./release_rollout.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
@@ -37,8 +34,6 @@ Examples:
   fleetctl release devices agent-1-5 --phase failed       devices that failed before the switch
   fleetctl release devices agent-1-5 --phase rolled-back  devices that switched, then rolled back
   fleetctl release devices agent-1-5 --phase lost -o name | xargs fleetctl describe`;
-
-export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab)];
 
 /** Each change sets one field, so that fields written by a newer version survive. */
 const CHANGES = {
@@ -161,33 +156,6 @@ async function releaseDevicesCommand(options: DevicesOptions, context: CommandCo
   return await printTargets(targets, options, context, {
     envelope: listEnvelope("Device"),
     item: ({ device }) => device,
-    columns: (liveness, nowMs) => [
-      ...liveness,
-      { title: "AGENT", cell: ({ device }) => device.status?.agentVersion },
-      { title: "COUNTED", cell: ({ device }) => countedAs(device) },
-      { title: "STATE", cell: ({ device }) => deviceState(device) },
-      { title: "REASON", cell: ({ device }) => deviceReason(device) },
-      { title: "SINCE", cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
-      { title: "ERROR", cuttable: true, cell: ({ device }) => errorOf(device, name) },
-    ],
+    columns: releaseDeviceColumns(name),
   });
-}
-
-export function devicesInPhase(devices: readonly Device[], release: string, phase: string, selector: Labels): Device[] {
-  return devices
-    .filter((device) => device.status?.desiredRelease === release && isSelected(device, selector))
-    .filter((device) => phase === "targets" || countedAs(device) === phase);
-}
-
-/** Uses the function that the operator counts with, so a list always matches its count. */
-function countedAs({ status }: Device): string | undefined {
-  const state = status && targetState(status);
-  return state && kebab(state);
-}
-
-/** A device's latest upgrade may belong to another release. That matters only if it is why this one fails. */
-function errorOf({ status }: Device, release: string): string | undefined {
-  if (status === undefined) return undefined;
-  const { releaseName = release, error } = failureOf(status) ?? {};
-  return error && (releaseName === release || FAILING_STATES.has(targetState(status) ?? "pending")) ? error : undefined;
 }

@@ -9,7 +9,8 @@ import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_count
 import type { ResourceStore } from "../../fleet/stores/port.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
 import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { changeRelease, devicesInPhase, RELEASE_PHASE_NAMES } from "./release.ts";
+import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
+import { changeRelease } from "./release.ts";
 
 /** A store in which somebody else does something before each change, a number of times. */
 function contended(store: ResourceStore, times: number, meanwhile: () => Promise<unknown>): ResourceStore {

@@ -137,6 +137,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
       tokens: { jwksFile: `${plan.dataDir}/callout/jwks.json`, ...(isSameIssuer ? before : tokens) },
     });
   }
+  forService("dashboard", {});
   forFleetctl("dashboard", USERS.dashboard);
   for (const name of plan.admin) forFleetctl(`admins/${name}`, adminUser(name));
 }

@@ -8,16 +8,18 @@ import { type Decoded, integer, object, optional, text } from "../../contracts/c
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import type { Logger } from "../../lib/log.ts";
 
+export const listenHost = text({
+  what: "an IP address",
+  maxChars: 64,
+  check: (host) => isIP(host) === 0 ? "must be an IP address without a port, such as 0.0.0.0 or ::" : undefined,
+});
+
 /** Decodes `metrics` in `operator.json`. */
 export const listenerSettings = object({
   /** With 0 the system picks a port, and the log names it. */
   port: integer(0, 65_535),
   /** Default loopback, because the endpoints have no authentication. */
-  host: optional(text({
-    what: "an IP address",
-    maxChars: 64,
-    check: (host) => isIP(host) === 0 ? "must be an IP address without a port, such as 0.0.0.0 or ::" : undefined,
-  })),
+  host: optional(listenHost),
 });
 export type ListenerSettings = Decoded<typeof listenerSettings>;
 

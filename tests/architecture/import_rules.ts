@@ -24,6 +24,7 @@ const CONTRACTS_BUILTINS: Readonly<Record<string, readonly string[]>> = {
 const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]])[] = [
   ["lib/bus/", ["npm:@nats-io/", "npm:tweetnacl"]],
   ["fleet/schedules/", ["npm:croner"]],
+  ["dashboard/", ["npm:hono", "npm:hono/"]],
   ["operator/callout/", ["npm:jose"]],
   ["fleet/stores/kubernetes/", ["npm:yaml"]],
   ["fleetctl/", ["npm:commander", "npm:yaml"]],
@@ -79,6 +80,21 @@ export const fleetLayer: ArchitectureRule = {
       if (/^(?:agent|updater)\//.test(path) && target.startsWith("fleet/")) return "a device program imports fleet";
       const importsProgram = PROGRAM_FOLDERS.some((folder) => target.startsWith(folder));
       return path.startsWith("fleet/") && importsProgram ? "fleet imports a program" : null;
+    }),
+};
+
+/** Two programs serve the dashboard, so it knows neither. */
+export const dashboardLayer: ArchitectureRule = {
+  name: "dashboard imports no program, and only operator and fleetctl import it",
+  check: (graph) =>
+    forEachImport(graph, ({ path }, { target }) => {
+      if (!isProduct(path)) return null;
+      if (path.startsWith("dashboard/")) {
+        return PROGRAM_FOLDERS.some((folder) => target.startsWith(folder)) ? "the dashboard imports a program" : null;
+      }
+      return target.startsWith("dashboard/") && !/^(?:operator|fleetctl)\//.test(path)
+        ? "it imports the dashboard"
+        : null;
     }),
 };
 
@@ -184,6 +200,7 @@ export const IMPORT_RULES: readonly ArchitectureRule[] = [
   contractsStandAlone,
   libraryLayer,
   fleetLayer,
+  dashboardLayer,
   programsStandApart,
   packagesInTheirPlace,
   natsPackagesContained,

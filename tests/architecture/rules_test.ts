@@ -54,6 +54,15 @@ const CASES: readonly Case[] = [
     good: [file("fleet/a.ts", ["lib/bus/port.ts"]), file("fleetctl/a.ts", ["fleet/a.ts"])],
   },
   {
+    rule: imports.dashboardLayer,
+    bad: [
+      file("dashboard/a.ts", ["fleetctl/main.ts"]),
+      file("fleet/a.ts", ["dashboard/a.ts"]),
+      file("agent/a.ts", ["dashboard/a.ts"]),
+    ],
+    good: [file("dashboard/a.ts", ["fleet/a.ts"]), file("fleetctl/a.ts", ["dashboard/a.ts"])],
+  },
+  {
     rule: imports.programsStandApart,
     bad: [
       file("fleetctl/main.ts", ["operator/config.ts"]),

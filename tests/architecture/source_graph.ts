@@ -36,7 +36,7 @@ export interface ArchitectureRule {
 }
 
 /** The top folders that make up the product; everything else serves to build, show or test it. */
-const PRODUCT_FOLDERS = ["contracts/", "lib/", "updater/", "agent/", "operator/", "fleet/", "fleetctl/"];
+const PRODUCT_FOLDERS = ["contracts/", "lib/", "updater/", "agent/", "operator/", "fleet/", "dashboard/", "fleetctl/"];
 
 /** Whether a file is a unit test beside its source. */
 export function isTest(path: string): boolean {

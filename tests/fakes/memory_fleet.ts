@@ -12,7 +12,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
-import { busFleet } from "../../fleetctl/connection/open_fleet.ts";
+import { busFleet } from "../../fleet/access/bus_fleet.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { MemoryBroker, type MemoryBus } from "./memory_bus.ts";
 import { deployment, release } from "./operator_samples.ts";

@@ -4,6 +4,8 @@
  * @module
  */
 import { buildScript } from "../../build/script_form.ts";
+import { waitUntil } from "../nats/wait_until.ts";
+import { type Child, startChild } from "./child_process.ts";
 
 /** What it is set up with. */
 export interface FleetctlSetup {
@@ -26,6 +28,32 @@ export interface FleetctlResult {
   readonly code: number;
   readonly out: string;
   readonly err: string;
+}
+
+export interface RunningDashboard extends AsyncDisposable {
+  readonly url: string;
+  readonly child: Child;
+}
+
+/** Starts either program's dashboard, and waits for its address. */
+export async function startDashboard(command: readonly string[], logFile: string): Promise<RunningDashboard> {
+  await Deno.writeTextFile(logFile, "", { mode: 0o600 });
+  const child = startChild({ command, logFile });
+  try {
+    const [, address, port] = await waitUntil("the dashboard's address", async () => {
+      const log = await Deno.readTextFile(logFile);
+      if (child.hasEnded) throw new Error(`Cannot start the dashboard: ${log}`);
+      return /^(http:\S+)\n|"port":(\d+)/m.exec(log);
+    }, 60_000);
+    return {
+      url: address ?? `http://127.0.0.1:${port}`,
+      child,
+      [Symbol.asyncDispose]: async () => void await child.stop(),
+    };
+  } catch (error) {
+    await child.stop();
+    throw error;
+  }
 }
 
 /** The program. */
@@ -59,6 +87,13 @@ export class FleetctlProgram {
     };
     await Deno.writeTextFile(configFile, `${JSON.stringify(config, null, 2)}\n`, { mode: 0o640 });
     return new FleetctlProgram(path, configFile);
+  }
+
+  /** Runs `fleetctl dashboard` until the result is disposed. */
+  async dashboard(): Promise<RunningDashboard> {
+    const unset = Object.keys(Deno.env.toObject()).flatMap((name) => name.startsWith("FLEETCTL_") ? ["-u", name] : []);
+    const command = ["env", ...unset, this.path, "--config", this.configFile, "dashboard"];
+    return await startDashboard(command, `${this.configFile.replace(/\.json$/, "")}-dashboard.log`);
   }
 
   /**

@@ -7,9 +7,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { decodeProblems } from "../../contracts/decode_problems.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
-import { DEPLOYMENT_PHASE_NAMES } from "../../fleetctl/commands/deployment.ts";
-import { RELEASE_PHASE_NAMES } from "../../fleetctl/commands/release.ts";
-import { TASK_PHASE_NAMES } from "../../fleetctl/commands/task_devices.ts";
+import { DEPLOYMENT_PHASE_NAMES } from "../../fleet/deployments/device_list.ts";
+import { RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
+import { TASK_PHASE_NAMES } from "../../fleet/tasks/device_list.ts";
 import { connectionConfig } from "../../fleetctl/connection/settings.ts";
 import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";

@@ -108,6 +108,11 @@ Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, u
   const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];
   assertMatch(await inOtherTerminal("fleetctl get devices"), /device-5 +Online .* 2\.0\.0 +agent-2-0 +UpToDate/);
   assertStringIncludes(await inOtherTerminal(status), "2.0.0");
+  const address = /Watch it in a browser:\s+(\S+)/.exec(demo.output)?.[1] ?? "";
+  const login = await fetch(address, { redirect: "manual" });
+  await login.body?.cancel();
+  const headers = { cookie: login.headers.get("set-cookie") ?? "" };
+  assertStringIncludes(await (await fetch(new URL("/devices", address), { headers })).text(), "device-5");
   assertStringIncludes(await inOtherTerminal(deleting), "agentrelease/agent-2-0 deleted");
   await demo.printed(/device-2 +1\.3\.0 +complete +1\.3\.0 is READY and committed\n[^]*device-2 +1\.3\.0 +complete/);
   assertEquals(await demo.end("SIGINT"), 0, demo.output);

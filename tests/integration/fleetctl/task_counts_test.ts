@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { targetsOfRun } from "../../../fleetctl/commands/task_devices.ts";
-import { busFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../fakes/scripted_system.ts";
 import { testOnNats } from "../operator/nats_world.ts";
 import { TaskWorld } from "../operator/task_world.ts";

@@ -9,7 +9,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { statusReport } from "../../../fleet/status/report.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { busFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { scriptedGroups } from "../../fakes/scripted_groups.ts";
 import { runSpec } from "../../fakes/task_samples.ts";
 import { testWith } from "../artifacts/servers/find_server.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { statusReport } from "../../../fleet/status/report.ts";
-import { busFleet } from "../../../fleetctl/connection/open_fleet.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { ReleaseWorld } from "./release_world.ts";
 
 Deno.test("status notices that the operator of an idle fleet has stopped, and that one is back", async () => {

@@ -38,9 +38,9 @@ import type {
   TaskHistory,
   TaskOnDevices,
   TaskTargetDocuments,
-} from "../../fleet/fleet_access.ts";
-import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
-import type { LeftOutDevice } from "../../fleet/tasks/targets.ts";
+} from "../fleet_access.ts";
+import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../tasks/plan.ts";
+import type { LeftOutDevice } from "../tasks/targets.ts";
 import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 

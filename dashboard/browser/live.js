@@ -1,0 +1,98 @@
+// Keeps the page current and makes its Copy buttons work. Everything else works without a script.
+
+const { pollMs, timeoutMs } = document.body.dataset;
+const offline = document.getElementById("offline");
+const spoken = document.getElementById("spoken");
+let answeredAt = new Date();
+let etag = null;
+let isAsking = false;
+
+const keyOf = (node) => `${node.nodeName} ${node.id || node.dataset?.key || ""}`;
+
+/** Changes only what differs, so focus, selection, scrolling and a screen reader's position survive. */
+function patch(node, wanted) {
+  if (node.isEqualNode(wanted) || node.nodeName === "FORM") return;
+  if (node.nodeType !== Node.ELEMENT_NODE) {
+    node.nodeValue = wanted.nodeValue;
+    return;
+  }
+  for (const name of node.getAttributeNames()) {
+    if (name !== "open" && !wanted.hasAttribute(name)) node.removeAttribute(name);
+  }
+  for (const { name, value } of wanted.attributes) {
+    if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+  }
+  let next = node.firstChild;
+  const removeUpTo = (end) => {
+    while (next !== end) {
+      const gone = next;
+      next = next.nextSibling;
+      gone.remove();
+    }
+  };
+  for (const child of [...wanted.childNodes]) {
+    let match = next;
+    // Only elements are worth searching for: skipping ahead to some white space would discard them.
+    while (match && keyOf(match) !== keyOf(child)) match = child instanceof Element ? match.nextSibling : null;
+    if (match) {
+      removeUpTo(match);
+      next = match.nextSibling;
+      patch(match, child);
+    } else node.insertBefore(child, next);
+  }
+  removeUpTo(null);
+}
+
+/** Returns why the page could not be updated, if it could not. */
+async function update() {
+  const response = await fetch(location.href, {
+    headers: etag ? { "if-none-match": etag } : {},
+    cache: "no-store",
+    redirect: "manual",
+    signal: AbortSignal.timeout(Number(timeoutMs)),
+  });
+  if (response.status === 304) return;
+  if (response.type === "opaqueredirect" || [401, 403].includes(response.status)) {
+    return "Your login has ended; reload the page.";
+  }
+  const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+  if (!fresh.querySelector("[data-poll-ms] > #page")) return `The server answers with status ${response.status}.`;
+  patch(document.getElementById("page"), fresh.getElementById("page"));
+  etag = response.headers.get("etag");
+  if (document.title !== fresh.title) spoken.textContent = document.title = fresh.title;
+}
+
+async function refresh() {
+  if (document.hidden || isAsking) return;
+  isAsking = true;
+  // After a sleep or in a tab that was hidden, the page is old until the answer arrives.
+  if (!offline.textContent && Date.now() - answeredAt > 2 * timeoutMs) showProblem("Catching up…");
+  const problem = await update().catch(() => "The dashboard does not answer; this page keeps trying.");
+  if (!problem) answeredAt = new Date();
+  showProblem(problem);
+  isAsking = false;
+}
+
+function showProblem(problem) {
+  const text = problem ? `Out of date since ${answeredAt.toUTCString().slice(5, -4)} UTC. ${problem}` : "";
+  if (offline.textContent !== text) offline.textContent = text;
+}
+
+if (pollMs) {
+  setInterval(refresh, Number(pollMs));
+  document.addEventListener("visibilitychange", refresh);
+}
+
+document.addEventListener("click", async ({ target }) => {
+  if (!target.matches("[data-copy]")) return;
+  const code = target.previousElementSibling;
+  try {
+    await navigator.clipboard.writeText(code.textContent);
+    spoken.textContent = target.textContent = "Copied";
+  } catch {
+    // Browsers offer the clipboard only over HTTPS and on loopback.
+    getSelection().selectAllChildren(code);
+    spoken.textContent = target.textContent = "Selected";
+  }
+  setTimeout(() => target.textContent = "Copy", 2_000);
+});

@@ -1,0 +1,149 @@
+/**
+ * Keeps a {@link FleetView} in step with the store, and knows when it has fallen behind.
+ *
+ * @module
+ */
+import type { Device } from "../contracts/device_resource.ts";
+import {
+  DASHBOARD_OLD_AFTER_MS,
+  DASHBOARD_POLL_MS,
+  RECONCILE_RETRY_MIN_MS,
+  RECONCILE_SLICE_MS,
+} from "../contracts/limits.ts";
+import type { ResourceKind } from "../contracts/resource.ts";
+import type { FleetAccess } from "../fleet/fleet_access.ts";
+import { type TargetState, targetState } from "../fleet/releases/release_counts.ts";
+import { FleetView } from "../fleet/status/fleet_view.ts";
+import { addCount } from "../fleet/status/timeline.ts";
+import type { ResourceOf } from "../fleet/stores/port.ts";
+import { storeSource } from "../fleet/stores/store_source.ts";
+import { pause } from "../lib/async.ts";
+import { systemClock } from "../lib/deadline.ts";
+import { Informer } from "../lib/informer.ts";
+import type { Logger } from "../lib/log.ts";
+import { ReadCache } from "./read_cache.ts";
+
+export type AgentState = TargetState | "noRelease" | "retired";
+
+/** Both the counts and the lists behind them use this, so they always agree. */
+export function agentState({ spec, status }: Device): AgentState {
+  return spec.retired === undefined ? (status && targetState(status)) ?? "noRelease" : "retired";
+}
+
+type Watch = Pick<Informer, "hasSynced" | "isCurrent" | "run" | "synced">;
+
+export class LiveFleet {
+  readonly fleet: FleetAccess;
+  readonly view = new FleetView();
+  readonly reads = new ReadCache(systemClock);
+  readonly states = new Map<AgentState, number>();
+  /** Why resources cannot be decoded, by kind and name. */
+  readonly unreadable = new Map<ResourceKind, Map<string, string>>();
+  readonly #log: Logger;
+  readonly #definitions: readonly Watch[];
+  readonly #devices: Watch;
+  #sortedNames: string[] | undefined;
+  #isConnected = true;
+  #isAnswering = true;
+  #currentAtMs: number;
+
+  constructor(fleet: FleetAccess, log: Logger) {
+    this.fleet = fleet;
+    this.#log = log;
+    this.#currentAtMs = fleet.nowMs();
+    const into = <K extends ResourceKind>(kind: K, map: Map<string, ResourceOf[K]>) =>
+      this.#watch(kind, (name, resource) => resource === null ? map.delete(name) : map.set(name, resource));
+    this.#definitions = [
+      into("AgentRelease", this.view.releases),
+      into("FleetDeployment", this.view.deployments),
+      into("TaskRun", this.view.runs),
+      into("TaskSchedule", this.view.schedules),
+    ];
+    this.#devices = this.#watch("Device", (name, device) => this.#putDevice(name, device));
+  }
+
+  /** Whether every resource has been read once. */
+  get isLoaded(): boolean {
+    return this.#devices.hasSynced;
+  }
+
+  /** When the view was last known to be current. Undefined while it is. */
+  get oldSinceMs(): number | undefined {
+    const isRecent = this.fleet.nowMs() - this.#currentAtMs < DASHBOARD_OLD_AFTER_MS;
+    return this.#isFollowing && (isRecent || !this.isLoaded) ? undefined : this.#currentAtMs;
+  }
+
+  resources<K extends ResourceKind>(kind: K): ReadonlyMap<string, ResourceOf[K]> {
+    const { deployments, devices, releases, runs, schedules } = this.view;
+    const maps: { [Kind in ResourceKind]: ReadonlyMap<string, ResourceOf[Kind]> } = {
+      Device: devices,
+      AgentRelease: releases,
+      FleetDeployment: deployments,
+      TaskRun: runs,
+      TaskSchedule: schedules,
+    };
+    return maps[kind];
+  }
+
+  /** Sorted by name. */
+  devices(): Device[] {
+    const { devices } = this.view;
+    this.#sortedNames ??= [...devices.keys()].sort();
+    return this.#sortedNames.map((name) => devices.get(name)).filter((device) => device !== undefined);
+  }
+
+  /** Runs until the signal aborts. */
+  async run(signal: AbortSignal): Promise<void> {
+    using _ = { [Symbol.dispose]: this.fleet.onConnection((connected) => this.#isConnected = connected) };
+    const running = [this.#keepUp(signal), ...this.#definitions.map((watch) => watch.run(signal))];
+    // Devices come last, so that releases and runs are on the page while a large fleet loads.
+    await Promise.all(this.#definitions.map(({ synced }) => synced));
+    await Promise.all([...running, this.#devices.run(signal)]);
+  }
+
+  get #isFollowing(): boolean {
+    return this.#isConnected && this.#isAnswering &&
+      [...this.#definitions, this.#devices].every(({ hasSynced, isCurrent }) => isCurrent || !hasSynced);
+  }
+
+  async #keepUp(signal: AbortSignal): Promise<void> {
+    const { deploymentTallies, runTallies } = this.view;
+    while (!signal.aborted) {
+      // To a watch, a frozen server looks like a quiet fleet. Any read tells them apart.
+      this.#isAnswering = await this.fleet.heartbeat("probe").then(() => true, () => false);
+      if (this.#isFollowing) this.#currentAtMs = this.fleet.nowMs();
+      this.reads.dropUnused();
+      // A tally is read under its UID, and goes with that read.
+      for (const tallies of [runTallies, deploymentTallies]) {
+        for (const uid of tallies.keys()) if (!this.reads.has(uid)) tallies.delete(uid);
+      }
+      await pause(systemClock, DASHBOARD_POLL_MS, signal);
+    }
+  }
+
+  #putDevice(name: string, device: Device | null): void {
+    const before = this.view.devices.get(name);
+    if (before !== undefined) addCount(this.states, agentState(before), -1);
+    if (device !== null) addCount(this.states, agentState(device), 1);
+    if (before === undefined || device === null) this.#sortedNames = undefined;
+    this.view.putDevice(name, device);
+  }
+
+  #watch<K extends ResourceKind>(kind: K, put: (name: string, resource: ResourceOf[K] | null) => void): Watch {
+    const unreadable = new Map<string, string>();
+    this.unreadable.set(kind, unreadable);
+    const retry = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: DASHBOARD_OLD_AFTER_MS };
+    return new Informer(storeSource(this.fleet.store, kind), {
+      cachedKeys: () => new Set([...this.resources(kind).keys(), ...unreadable.keys()]),
+      onPut: ({ key, problem, resource }) => {
+        if (problem === undefined) unreadable.delete(key);
+        else unreadable.set(key, problem);
+        put(key, resource ?? null);
+      },
+      onDelete: (key) => {
+        unreadable.delete(key);
+        put(key, null);
+      },
+    }, { retry, sliceMs: RECONCILE_SLICE_MS, clock: systemClock, log: this.#log });
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * What follows a button: a form if the command needs input, then its preview and question, then its result.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { type Action, type ActionField, commandLine, type RunCommand, shellText, START_RUN } from "../actions.ts";
+import { lines } from "../parts/blocks.ts";
+import { copyable } from "../parts/findings.ts";
+import { heading, messagePage, type Page } from "../parts/layout.ts";
+import { type Content, h, KIND_PATHS, resourcePath, verbatim } from "../parts/markup.ts";
+import type { Visit } from "../visit.ts";
+
+export interface ActionRequest {
+  readonly action: Action;
+  /** Undefined if the action creates something. */
+  readonly target: { readonly kind: ResourceKind; readonly name: string } | undefined;
+  readonly run: RunCommand;
+}
+
+/** What a yes refers to. Counts may move on, but another spec or another hold needs another question. */
+function stampOf(resource: ResourceOf[ResourceKind] | undefined): string {
+  if (resource === undefined) return "new";
+  const hold = resource.kind === "AgentRelease" ? resource.status?.rollout?.hold?.id : undefined;
+  return [resource.metadata.uid, resource.metadata.generation, hold].join();
+}
+
+/** Only a `posted` form can change anything. */
+export async function actionPage(
+  { live }: Visit,
+  { action, run, target }: ActionRequest,
+  posted?: URLSearchParams,
+): Promise<Page> {
+  const { command, destructive, effect, fields = [], label, noDryRun, verb = label } = action;
+  const resource = target &&
+    (accepts(KINDS[target.kind].name, target.name) ? await live.fleet.store.get(target.kind, target.name) : null);
+  if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStill: true };
+  const form = posted ?? new URLSearchParams();
+  const line = (...flags: string[]) => commandLine(action, target?.name, form, noDryRun ? [] : flags);
+  const what = target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label;
+  const back = target ? resourcePath(target.kind, target.name) : action === START_RUN ? "/runs" : "/";
+  const output = (text: string) => text !== "" && lines(text.trimEnd().split("\n"));
+  const submit = (text: string, style: string, inputs: Content) =>
+    h`<form method="post">${inputs}<p class="controls">
+      <button class="button ${style}">${text}</button><a class="button" href="${back}">Cancel</a></p></form>`;
+  const inputForm = fields.length > 0 && submit("Preview", "primary", fields.map((field) => input(field, form)));
+  const failure = (text: string) =>
+    dialog(422, "That did not work", what, output(text), inputForm || h`<a class="button" href="${back}">Back</a>`);
+
+  if (inputForm && posted === undefined) return dialog(200, what, effect, inputForm);
+  if (form.get("confirmed") === stampOf(resource)) {
+    const { ok, text } = await run(line("--yes"));
+    const next = target && command.startsWith("delete") ? KIND_PATHS[target.kind] : back;
+    return ok
+      ? dialog(200, "Done", what, output(text), h`<a class="button primary" href="${next}">Continue</a>`)
+      : failure(text);
+  }
+  const devices = live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
+  const preview = noDryRun ? { ok: true, text: "" } : await run({ ...line("--dry-run"), devices });
+  if (!preview.ok) return failure(preview.text);
+  const answers = [...fields.map(({ name }) => [name, form.get(name)] as const), ["confirmed", stampOf(resource)]]
+    .map(([name, value]) => h`<input type="hidden" name="${name}" value="${verbatim(value ?? "")}">`);
+  const isOvertaken = form.has("confirmed");
+  return dialog(
+    isOvertaken ? 409 : 200,
+    `${what}?`,
+    effect,
+    isOvertaken &&
+      h`<p class="banner">It has changed since your preview, so this request did nothing. Check again.</p>`,
+    output(preview.text),
+    h`<p>${copyable(shellText(line().argv))}</p>`,
+    submit(`Yes, ${label.toLowerCase()}`, destructive ? "primary danger" : "primary", answers),
+  );
+}
+
+function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: Content[]): Page {
+  return { title, status, isStill: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
+}
+
+function input({ hint, label, name, required }: ActionField, form: URLSearchParams): Content {
+  const value = verbatim(form.get(name) ?? "");
+  const attributes = h`name="${name}" autocapitalize="none" spellcheck="false" ${required && "required"}`;
+  const control = name === "stdin"
+    ? h`<textarea ${attributes} rows="16">\n${value}</textarea>`
+    : h`<input ${attributes} value="${value}">`;
+  return h`<label>${label}${!required && " (optional)"} ${control}<small>${hint}</small></label>`;
+}

@@ -1,0 +1,106 @@
+/**
+ * The devices, filtered by name, label and state, and the sites. The filter is in the address, so a list can be shared.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { numberColumn } from "../../fleet/display/blocks.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import { isSilent, SITE_LABEL, type SiteCounts } from "../../fleet/status/fleet_counts.ts";
+import { type AgentState, agentState } from "../live_fleet.ts";
+import { paged, table } from "../parts/blocks.ts";
+import { heading, type Page } from "../parts/layout.ts";
+import { amount, type Content, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
+import type { Visit } from "../visit.ts";
+
+export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
+  ["current", "up to date", "good"],
+  ["upgrading", "upgrading", "active"],
+  ["pending", "waiting to upgrade", "idle"],
+  ["rolledBack", "rolled back", "bad"],
+  ["failed", "failed", "bad"],
+  ["quarantined", "quarantined", "bad"],
+  ["lost", "lost while upgrading", "bad"],
+  ["ineligible", "ineligible", "busy"],
+  ["noRelease", "without a release", "idle"],
+  ["retired", "retired", "idle"],
+];
+
+const CONTACTS = ["Online", "Silent", "Never seen"] as const;
+
+/** Retired devices are in none of the fleet's liveness counts. */
+function contactOf({ spec, status }: Device): (typeof CONTACTS)[number] | undefined {
+  if (spec.retired !== undefined) return undefined;
+  return status?.liveness === "Online" ? "Online" : status && isSilent(status) ? "Silent" : "Never seen";
+}
+
+/** Every word must match: `label=value`, a part of the name, a group, or the agent's version. */
+function searchFor(text = ""): (device: Device) => boolean {
+  const words = text.split(/[\s,]+/).filter(Boolean).map((word) => word.split("="));
+  return ({ metadata: { labels, name }, spec, status }) =>
+    words.every(([word = "", value]) =>
+      value === undefined
+        ? name.includes(word.toLowerCase()) || spec.groups.includes(word) || status?.agentVersion === word
+        : labels?.[word] === value
+    );
+}
+
+export async function devicesPage(visit: Visit): Promise<Page> {
+  if (visit.query("by") === "site") return sitesPage(visit);
+  const [search, state, liveness] = ["q", "state", "liveness"].map((name) => visit.query(name));
+  const all = visit.live.devices();
+  const matches = searchFor(search);
+  const found = all.filter((device) =>
+    (!state || agentState(device) === state) && (!liveness || contactOf(device) === liveness) && matches(device)
+  );
+  const { pager, rows } = paged(visit, found);
+  const list = table(
+    "Devices",
+    KINDS.Device.columns(visit.nowMs),
+    await visit.deviceRows(rows),
+    ({ metadata }) => resourcePath("Device", metadata.name),
+  );
+  const lead = [
+    found.length < all.length && `${number(found.length)} of `,
+    amount(all.length, "device"),
+    " · ",
+    link("/devices?by=site", "by site"),
+  ];
+  const body = h`${heading("Devices", lead)}
+    <form id="filter" class="filter" role="search" action="/devices">
+      <label>Name, group, version or label
+        <input type="search" name="q" value="${search}" placeholder="${SITE_LABEL}=lab" autocapitalize="none"></label>
+      <label>State <select name="state">${options(AGENT_STATES, state)}</select></label>
+      <label>Liveness <select name="liveness">${
+    options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)
+  }</select></label>
+      <button class="button primary">Filter</button>
+    </form>
+    <div class="panel" id="devices">${list ?? remark("No device matches.")}${pager}</div>`;
+  return { title: "Devices", body };
+}
+
+function options(choices: readonly (readonly string[])[], chosen = ""): Content {
+  return [["", "any"], ...choices].map(([value, text]) =>
+    h`<option value="${value}" ${value === chosen && "selected"}>${text}</option>`
+  );
+}
+
+function sitesPage(visit: Visit): Page {
+  const sites = visit.live.view.counts.sites().sort((a, b) => b.silent + b.failed - a.silent - a.failed);
+  const { pager, rows } = paged(visit, sites);
+  const list = table<SiteCounts>(
+    "Sites",
+    [
+      { title: "SITE", cell: ({ site }) => site || '""' },
+      numberColumn("DEVICES", ({ devices }) => devices),
+      numberColumn("SILENT", ({ silent }) => silent, "busy"),
+      numberColumn("FAILED", ({ failed }) => failed, "bad"),
+    ],
+    rows,
+    ({ site }) => sitePath(site),
+  );
+  const body = h`${heading("Sites", `${amount(sites.length, "site")}, the worst first`)}
+    <div class="panel">${list ?? remark(`No device has the label '${SITE_LABEL}'.`)}${pager}</div>`;
+  return { title: "Sites", body };
+}

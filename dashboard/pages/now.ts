@@ -1,0 +1,179 @@
+/**
+ * The front page, in the order of the questions at night: does anything need me, what is under way, what can wait.
+ *
+ * @module
+ */
+import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import { age } from "../../fleet/display/format.ts";
+import { reasonsText } from "../../fleet/history/sections.ts";
+import type { Finding } from "../../fleet/status/finding.ts";
+import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
+import { curveChart } from "../parts/curves.ts";
+import { findingCard } from "../parts/findings.ts";
+import { heading, type Page } from "../parts/layout.ts";
+import {
+  amount,
+  type Content,
+  DAY_MS,
+  endedRunPath,
+  h,
+  link,
+  number,
+  panel,
+  parseSubject,
+  READING,
+  remark,
+  sitePath,
+  time,
+  withQuery,
+} from "../parts/markup.ts";
+import type { Report, Visit } from "../visit.ts";
+import { AGENT_STATES } from "./devices.ts";
+import { resourceTable } from "./resource.ts";
+import { runMark } from "./runs.ts";
+
+/** How much fits into one look. The page says what it leaves out. */
+const SHOWN_MAX = { findings: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
+
+export async function nowPage(visit: Visit): Promise<Page> {
+  const [report, ended] = await Promise.all([visit.report(), visit.endedRuns()]);
+  const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
+  const cards = (findings: Finding[]) => [
+    findings.slice(0, SHOWN_MAX.findings).map((finding) => findingCard(visit, finding)),
+    omitted(findings.length - SHOWN_MAX.findings),
+  ];
+  const title = headline(visit, report, urgent.length);
+  const online = report.devices === 0
+    ? "There are no devices yet. A device appears when its agent first reports."
+    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online.`;
+  const lead = [
+    later.length > 0 &&
+    [
+      link("#can-wait-until-morning", `${amount(later.length, urgent.length > 0 ? "other" : "thing")} can wait`),
+      " until morning. ",
+    ],
+    visit.live.isLoaded && online,
+  ];
+  const body = h`${heading(title, lead)}
+    <div class="columns">
+      <div>
+        ${urgent.length > 0 && h`<section id="urgent"><h2 class="unseen">Urgent</h2>${cards(urgent)}</section>`}
+        ${panel("Under way", await underWay(visit, report))}
+        ${later.length > 0 && panel("Can wait until morning", cards(later))}
+      </div>
+      <div>${[fleetPanel(visit, report), sitesPanel(report), nextPanel(visit, report), endedPanel(visit, ended)]}</div>
+    </div>`;
+  return { title, body };
+}
+
+/** Gives the all-clear only if everything has been read and is current. */
+function headline({ live, notes }: Visit, { isComplete }: Report, urgent: number): string {
+  if (live.oldSinceMs !== undefined) return "No contact with the fleet";
+  if (urgent > 0) return `${amount(urgent, "thing")} ${urgent === 1 ? "needs" : "need"} you now`;
+  if (!isComplete) return "Checking the fleet…";
+  const hasGaps = notes.size > 0 || live.fleet.isStoreUnused || live.unreadable.values().some(({ size }) => size > 0);
+  return hasGaps ? "Nothing urgent in what could be read" : "Nothing needs you now";
+}
+
+function omitted(count: number): Content {
+  return count > 0 && remark(`And ${number(count)} more, which 'fleetctl status' lists.`);
+}
+
+async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content> {
+  const { isLoaded, view } = visit.live;
+  if (!isLoaded) {
+    // Curves need the devices, but the operator's counts are already here.
+    const releases = [...view.releases.values()].filter(({ status }) => status?.current !== status?.targets);
+    const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
+    return [await resourceTable(visit, "AgentRelease", releases), await resourceTable(visit, "TaskRun", runs), READING];
+  }
+  const deployments = [...view.deployments.values()].filter(({ status }) => status?.pending);
+  if (underWay.length + deployments.length === 0) return remark("No release, run or deployment is under way.");
+  return [
+    // A release can wait weeks for its last device, which must not flatten tonight's curves.
+    underWay.length > 0 && curveChart(underWay.slice(0, SHOWN_MAX.curves), Date.parse(at), DAY_MS / 2),
+    omitted(underWay.length - SHOWN_MAX.curves),
+    deployments.length > 0 && h`<h3>Deployments</h3>${await resourceTable(visit, "FleetDeployment", deployments)}`,
+  ];
+}
+
+type Share = readonly [text: string, style: string, count: number, query: Record<string, string>];
+
+function fleetPanel({ live: { states, view } }: Visit, { devices, liveness }: Report): Content {
+  return view.devices.size > 0 && panel(
+    "The fleet",
+    shares(AGENT_STATES.map(([state, text, style]) => [text, style, states.get(state) ?? 0, { state }])),
+    shares([
+      ["online", "good", liveness.Online, { liveness: "Online" }],
+      ["silent", "busy", view.counts.silent, { liveness: "Silent" }],
+      ["never seen", "idle", devices - liveness.Online - view.counts.silent, { liveness: "Never seen" }],
+    ]),
+  );
+}
+
+function shares(all: readonly Share[]): Content {
+  const parts = all.filter(([, , count]) => count > 0);
+  const total = parts.reduce((sum, [, , count]) => sum + count, 0);
+  let x = 0;
+  const segments = parts.map(([, style, count]) => {
+    // Each gets at least 1%, so that three failures among 100,000 devices still show.
+    const width = 1 + (100 - parts.length) * count / total;
+    x += width;
+    return h`<rect class="${style}" x="${(x - width).toFixed(1)}%" width="${width.toFixed(1)}%" height="14"/>`;
+  });
+  const items = parts.map(([text, style, count, query]) =>
+    h`<li><a href="${withQuery("/devices", query)}"><i class="${style}"></i>${text} <b>${number(count)}</b></a></li>`
+  );
+  return h`<svg class="bar" height="14" aria-hidden="true">${segments}</svg><ul class="shares">${items}</ul>`;
+}
+
+function sitesPanel({ sites }: Report): Content {
+  const trouble = ({ devices, failed, silent }: SiteCounts) => Math.max(failed, silent) / devices;
+  const text = ({ devices, failed, silent }: SiteCounts) =>
+    `${number(silent)} silent, ${number(failed)} failed of ${number(devices)}`;
+  const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
+  const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
+    const [style, sign] = trouble(site) > 0.5 ? ["bad", "✕"] : trouble(site) > 0.1 ? ["busy", "!"] : ["idle", ""];
+    const label = `${site.site}: ${text(site)}`;
+    return h`<a class="tile ${style}" href="${
+      sitePath(site.site)
+    }" title="${label}" aria-label="${label}" tabindex="-1">${sign}</a>`;
+  });
+  const named = worstFirst.slice(0, SHOWN_MAX.sites).map((site) =>
+    h`<li>${link(sitePath(site.site), site.site || '""')} <span class="faint">${text(site)}</span></li>`
+  );
+  return sites.length > 0 &&
+    panel(
+      "Sites",
+      h`<p class="tiles">${tiles}</p><ul class="rows">${named}</ul>`,
+      link("/devices?by=site", `All ${amount(sites.length, "site")}`),
+    );
+}
+
+function nextPanel({ nowMs }: Visit, { upcoming }: Report): Content {
+  const items = upcoming.slice(0, SHOWN_MAX.upcoming).map(({ at, event, subject }) => {
+    const { name, path } = parseSubject(subject);
+    const what = event === "tick" ? "starts a run" : "deadline";
+    return h`<li>${link(path, name)} ${time(at, nowMs)}<small>${what} in ${age(Date.parse(at) - nowMs)}</small></li>`;
+  });
+  return panel(
+    "Coming next",
+    items.length === 0 ? remark("Nothing is scheduled.") : h`<ul class="rows">${items}</ul>`,
+    omitted(upcoming.length - items.length),
+  );
+}
+
+function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | undefined): Content {
+  if (!ended?.length) return panel("Ended runs", ended ? remark("None in the past year.") : READING);
+  const items = ended.slice(0, SHOWN_MAX.runs).map((run) => {
+    const [style, sign] = runMark(run);
+    const outcome = run.phase === "Complete"
+      ? `all ${number(run.targets)} succeeded in ${age(Date.parse(run.completedAt) - Date.parse(run.createdAt))}`
+      : `${number(run.succeeded)} of ${number(run.targets)} succeeded; ${
+        reasonsText(run.reasons?.slice(0, 1)) ?? run.reason
+      }`;
+    return h`<li>${link(endedRunPath(run), run.name)} ${time(run.completedAt, nowMs)}
+      <small><b class="${style}" aria-hidden="true">${sign}</b> ${outcome}</small></li>`;
+  });
+  return panel("Ended runs", h`<ul class="rows">${items}</ul>`, link("/runs", "All runs of the past year"));
+}

@@ -1,0 +1,236 @@
+/**
+ * How a release, run or deployment is going: its curve, its failures by reason, and the devices behind each count.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import {
+  DEPLOYMENT_PHASE_NAMES,
+  deploymentDeviceColumns,
+  targetsOfDeployment,
+} from "../../fleet/deployments/device_list.ts";
+import type { Column } from "../../fleet/display/blocks.ts";
+import { kebab } from "../../fleet/display/format.ts";
+import { reportedValue } from "../../fleet/fleet_access.ts";
+import { releaseOutcome, rolloutOf } from "../../fleet/history/rollouts.ts";
+import { livenessColumns } from "../../fleet/kinds/device.ts";
+import { deploymentState } from "../../fleet/kinds/fleet_deployment.ts";
+import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
+import { TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
+import { releaseActivity, runActivity } from "../../fleet/status/report.ts";
+import {
+  isInPhase,
+  leftOutOfRun,
+  reasonOf,
+  targetsOfRun,
+  TASK_PHASE_NAMES,
+  taskDeviceColumns,
+} from "../../fleet/tasks/device_list.ts";
+import { paged, table } from "../parts/blocks.ts";
+import { type Curve, curveChart } from "../parts/curves.ts";
+import {
+  amount,
+  type Content,
+  endedRunPath,
+  h,
+  link,
+  number,
+  panel,
+  READING,
+  remark,
+  resourcePath,
+  withQuery,
+} from "../parts/markup.ts";
+import type { Visit } from "../visit.ts";
+
+export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<Content> {
+  const { live, live: { view }, nowMs } = visit;
+  if (!live.isLoaded) return panel("Progress", READING);
+  const { name } = release.metadata;
+  const counts = view.releaseCounts.countsOf(name);
+  const activity = releaseActivity(view, release, nowMs);
+  if (counts.targets === 0) {
+    const record = rolloutOf(release, await visit.rollouts(name) ?? []);
+    const { at, failed = 0 } = record?.progress.at(-1) ?? {};
+    return record &&
+      outcome(
+        visit,
+        { ...activity, ...record, state: "Replaced", succeeded: record.current, failed, endedAt: at },
+        false,
+      );
+  }
+  const endedAt = counts.pending + counts.upgrading === 0 ? activity.progress.at(-1)?.at : undefined;
+  return [
+    outcome(visit, { ...activity, endedAt }),
+    await deviceList(visit, {
+      counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
+      inPhase: (phase) =>
+        devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
+      failure: ({ device: { status } }) => {
+        const ended = status && releaseOutcome(status, targetState(status) ?? "pending");
+        return ended?.kind === "failed" && ended.reason;
+      },
+      columns: releaseDeviceColumns(name),
+    }),
+  ];
+}
+
+export async function runProgress(visit: Visit, run: TaskRun): Promise<Content> {
+  const { metadata: { uid }, status } = run;
+  const [listing, history] = await Promise.all([
+    visit.read(`targets ${uid}`, async (fleet) => {
+      const { found, leftOut, plan, problem } = await fleet.task(uid);
+      return {
+        targets: plan ? targetsOfRun(run, plan, found, "targets") : [],
+        leftOut: leftOutOfRun(leftOut),
+        problem,
+      };
+    }),
+    visit.endedRuns(),
+    visit.tally(run),
+  ]);
+  const activity = runActivity(visit.live.view, run, visit.nowMs);
+  // The record also knows who never answered, and outlives the devices' statuses.
+  const { progress = activity.progress, reasons = activity.reasons } = history?.find(({ runId }) => runId === uid) ??
+    {};
+  const summary = outcome(visit, { ...activity, progress, reasons, endedAt: status?.completedAt });
+  if (listing === undefined) return [summary, panel("Devices", READING)];
+  const inPhase = (phase: string) =>
+    phase === "left-out" ? listing.leftOut : listing.targets.filter((target) => isInPhase(target, phase, run));
+  return [
+    summary,
+    await deviceList(visit, {
+      counts: TASK_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
+      inPhase,
+      failure: (target) =>
+        isInPhase(target, "failed", run) && (target.state === "failed" ? reasonOf(target) : "NoResultInTime"),
+      columns: taskDeviceColumns,
+    }),
+  ];
+}
+
+export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Content {
+  const { completedAt: endedAt, createdAt: startedAt, expiresAt: deadline, name, reason: state } = run;
+  return outcome(visit, {
+    progress: [],
+    reasons: [],
+    ...run,
+    subject: `task/${name}`,
+    path: endedRunPath(run),
+    state,
+    startedAt,
+    deadline,
+    endedAt,
+  }, false);
+}
+
+export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<Content> {
+  const { creationTimestamp, name } = deployment.metadata;
+  const { generation, uid } = resourceIdentity(deployment.metadata);
+  const [listing] = await Promise.all([
+    visit.read(`targets ${uid}`, (fleet) => fleet.deployments({ deploymentId: uid })),
+    visit.tally(deployment),
+  ]);
+  const tally = visit.live.view.deploymentTallies.get(uid);
+  if (listing === undefined || tally === undefined) return panel("Progress", READING);
+  const targets = targetsOfDeployment(generation, listing.found);
+  const inPhase = (phase: string) => targets.filter(({ state }) => phase === "targets" || state === phase);
+  // No document dates a change of the spec, but its first delivery does.
+  const sentMs = targets.reduce(
+    (first, { desired }) => desired.kind === "value" ? Math.min(first, desired.receivedAtMs) : first,
+    visit.nowMs,
+  );
+  const startMs = generation === 1 ? Date.parse(creationTimestamp) : sentMs;
+  const progress = tally.outcomes.progress(startMs);
+  const succeeded = inPhase("ready").length;
+  return [
+    outcome(visit, {
+      subject: `deployment/${name}`,
+      state: deploymentState(deployment),
+      targets: targets.length,
+      succeeded,
+      failed: inPhase("failed").length,
+      startedAt: new Date(startMs).toISOString(),
+      endedAt: succeeded === targets.length ? progress.at(-1)?.at : undefined,
+      progress,
+      reasons: tally.outcomes.reasons(),
+      commonTrait: tally.commonTrait(),
+    }),
+    await deviceList(visit, {
+      counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
+      inPhase,
+      failure: ({ state, status }) => state === "failed" && reportedValue(status)?.reason,
+      columns: deploymentDeviceColumns,
+    }),
+  ];
+}
+
+/** @param hasList Whether the devices are still known, so that a reason can link to them */
+function outcome({ nowMs, url }: Visit, curve: Curve, hasList = true): Content {
+  const { commonTrait: common, reasons, targets } = curve;
+  const items = reasons.map(({ deviceId, devices, error, reason }) => {
+    const path = hasList ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
+    const percent = Math.ceil(100 * devices / (reasons[0]?.devices ?? devices));
+    return h`<li><b>${link(path, `${reason} on ${amount(devices, "device")}`)}</b>
+      <svg height="6" aria-hidden="true"><rect class="failure" width="${percent}%" height="6" rx="3"/></svg>
+      ${
+      deviceId && h`<small>${link(resourcePath("Device", deviceId), deviceId)}${error && `: ${error}`}</small>`
+    }</li>`;
+  });
+  const trait = common && h`<p>${number(common.failed)} of the failed devices have <b>${common.trait}</b>,
+    against ${number(common.succeeded)} of those that succeeded. ${
+    amount(common.unfinished, "such device")
+  } still to go.</p>`;
+  return [
+    targets > 0 && panel("Progress", curveChart([curve], nowMs)),
+    items.length > 0 && panel("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`),
+  ];
+}
+
+interface Targets<T> {
+  /** By the names that `--phase` takes. */
+  readonly counts: readonly (readonly [phase: string, count: number])[];
+  readonly inPhase: (phase: string) => readonly T[];
+  /** Why it failed; false if it did not, and undefined if it gave no reason. */
+  readonly failure: (target: T) => string | false | undefined;
+  readonly columns: (liveness: Column<NoInfer<T>>[], nowMs: number) => Column<NoInfer<T>>[];
+}
+
+const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late"];
+/** A longer list would bury the rest of the page, so it waits until a count is chosen. */
+const UNASKED_ROWS_MAX = 20;
+
+async function deviceList<T extends { readonly deviceId: string }>(
+  visit: Visit,
+  { columns, counts, failure, inPhase }: Targets<T>,
+): Promise<Content> {
+  const { live, nowMs, url } = visit;
+  const reason = visit.query("reason");
+  const isShort = counts.every(([, count]) => count <= UNASKED_ROWS_MAX);
+  const phase = visit.query("phase") ?? (reason || isShort ? "targets" : undefined);
+  const links = counts.filter(([name, count]) => count > 0 || name === phase).map(([name, count]) =>
+    h`<a href="${withQuery(url.pathname, { phase: name })}#devices" data-key="${name}" ${
+      name === phase && !reason && h`aria-current="true"`
+    }>
+      <b class="${FAILED_PHASES.includes(name) && "bad"}">${number(count)}</b> ${name}</a>`
+  );
+  const tabs = h`<nav class="counts" aria-label="Devices by phase">${links}</nav>`;
+  if (phase === undefined) return panel("Devices", tabs, remark("Choose a count to list its devices."));
+  const found = inPhase(phase).filter((target) => !reason || (failure(target) ?? "Unknown") === reason);
+  const { pager, rows } = paged(visit, found, "#devices");
+  const devices = await visit.deviceRows(rows.flatMap(({ deviceId }) => live.view.devices.get(deviceId) ?? []));
+  const byName = new Map(devices.map((device) => [device.metadata.name, device]));
+  const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => byName.get(deviceId));
+  const all: Column<T>[] = [{ title: "NAME", cell: ({ deviceId }) => deviceId }, ...columns(liveness, nowMs)];
+  const list = table("Devices", all, rows, ({ deviceId }) => resourcePath("Device", deviceId));
+  return panel(
+    "Devices",
+    tabs,
+    reason && h`<h3>${amount(found.length, "device")} failed with ${reason}</h3>`,
+    list ?? remark("No device matches."),
+    pager,
+  );
+}

@@ -1,0 +1,205 @@
+/**
+ * The page of one resource of any kind, and plain lists of resources. It shows what `fleetctl describe` does, and adds
+ * findings, progress, history and buttons.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { DASHBOARD_RUNS_MAX } from "../../contracts/limits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { duration } from "../../fleet/display/format.ts";
+import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { explainChanges } from "../../fleet/history/release_changes.ts";
+import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/history/sections.ts";
+import { tickOutcomes } from "../../fleet/history/ticks.ts";
+import { phaseTone } from "../../fleet/kinds/device_sections.ts";
+import { type Description, placementFields } from "../../fleet/kinds/kind.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { actionsFor, APPLY } from "../actions.ts";
+import { advicePanel, cell, description, paged, table } from "../parts/blocks.ts";
+import { controls, findingCard } from "../parts/findings.ts";
+import { heading, messagePage, type Page } from "../parts/layout.ts";
+import {
+  amount,
+  capitalized,
+  type Content,
+  endedRunPath,
+  h,
+  link,
+  panel,
+  parseSubject,
+  READING,
+  remark,
+  resourcePath,
+  time,
+} from "../parts/markup.ts";
+import type { Visit } from "../visit.ts";
+import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
+
+interface Extras<R> {
+  /** Above the description. */
+  readonly progress?: (visit: Visit, resource: R) => Promise<Content>;
+  /** Below it. It outlives the resource, and is undefined if there is none. */
+  readonly history?: (visit: Visit, name: string, exists: boolean) => Promise<Content>;
+}
+
+const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
+  AgentRelease: { progress: releaseProgress, history: releaseHistory },
+  TaskRun: { progress: runProgress, history: runRecord },
+  FleetDeployment: { progress: deploymentProgress },
+  TaskSchedule: { history: scheduleHistory },
+  Device: { progress: upgradePhases },
+};
+
+/** The fields of a description that are repeated under the heading. */
+const LEAD_FIELDS = ["Liveness", "Version", "Schedule", "State", "Phase", "Reason"];
+
+export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K, name: string): Promise<Page> {
+  const { live, nowMs } = visit;
+  const subject = `${KINDS[kind].singular}/${name}`;
+  const { word } = parseSubject(subject);
+  const missing = messagePage(
+    404,
+    "Not found",
+    live.unreadable.get(kind)?.get(name) ?? `There is no ${word} named ${name}.`,
+  );
+  if (!accepts(KINDS[kind].name, name)) return missing;
+  let resource = live.resources(kind).get(name);
+  if (resource === undefined && !live.isLoaded) {
+    const read = await visit.read(subject, async ({ store }) => ({ found: await store.get(kind, name) }));
+    if (read === undefined) return messagePage(200, name, "Reading…");
+    resource = read.found ?? undefined;
+  }
+  const { history, progress } = EXTRAS[kind];
+  if (resource === undefined || (visit.query("uid") ?? resource.metadata.uid) !== resource.metadata.uid) {
+    const records = await history?.(visit, name, false);
+    return records
+      ? { title: name, body: [heading(name, `Only the history of this ${word} remains.`), records] }
+      : missing;
+  }
+  const [report, described, course, records] = await Promise.all([
+    visit.report(),
+    describe(visit, kind, resource),
+    progress?.(visit, resource),
+    history?.(visit, name, true),
+  ]);
+  for (const note of described?.notes ?? []) visit.notes.add(note);
+  // The history below has every rollout.
+  const blocks = described?.blocks.filter((block) => !("title" in block && block.title === "Rollouts")) ?? [];
+  const lead = blocks.flatMap((block) => "fields" in block ? block.fields : [])
+    .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
+  const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
+  const body = [
+    heading(name, [capitalized(word), lead], controls(visit, actionsFor(kind, resource, nowMs), name)),
+    cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
+    course,
+    described ? [advicePanel(described.advice), description(blocks)] : READING,
+    records,
+  ];
+  return { title: name, body };
+}
+
+async function describe<K extends ResourceKind>(
+  visit: Visit,
+  kind: K,
+  resource: ResourceOf[K],
+): Promise<Description | undefined> {
+  const load = async (fleet: FleetAccess) => await KINDS[kind].describe(resource, fleet.nowMs(), fleet);
+  const { generation, uid } = resource.metadata;
+  return await (kind === "Device" ? visit.read(`device ${uid} ${generation}`, load) : load(withCachedRollouts(visit)));
+}
+
+/** Except for devices, rollouts are all that the kinds read from NATS. */
+function withCachedRollouts(visit: Visit): FleetAccess {
+  const rollouts = async (name?: string) => ({ found: await visit.rollouts(name) ?? [], unreadable: [] });
+  return { ...visit.live.fleet, rollouts };
+}
+
+export async function listPage(visit: Visit, kind: ResourceKind): Promise<Page> {
+  const { emptyHint, plural, singular, summary } = KINDS[kind];
+  const newestFirst = [...visit.live.resources(kind).values()].sort((a, b) =>
+    Date.parse(b.metadata.creationTimestamp) - Date.parse(a.metadata.creationTimestamp)
+  );
+  const { pager, rows } = paged(visit, newestFirst);
+  const title = capitalized(plural);
+  const body = h`${
+    heading(title, `${amount(newestFirst.length, singular)}. Each is ${summary}.`, controls(visit, [APPLY]))
+  }
+    <div class="panel">${await resourceTable(visit, kind, rows) ?? remark(`None yet; ${emptyHint}.`)}${pager}</div>`;
+  return { title, body };
+}
+
+export async function resourceTable<K extends ResourceKind>(
+  visit: Visit,
+  kind: K,
+  resources: readonly ResourceOf[K][],
+): Promise<Content> {
+  const { columns, loadRows, plural } = KINDS[kind];
+  const rows = (await loadRows?.(resources, withCachedRollouts(visit)))?.rows ?? resources;
+  return table(plural, columns(visit.nowMs), rows, ({ metadata }) => resourcePath(kind, metadata.name));
+}
+
+async function upgradePhases(visit: Visit, { metadata: { name }, status }: Device): Promise<Content> {
+  const reported = await visit.read(`upgrade ${name}`, (fleet) => fleet.upgradeStatus(name));
+  const { targetVersion, transitions = [] } = (reported && reportedValue(reported)) ?? {};
+  const steps = transitions.map(({ at, code, phase }, index) => {
+    const next = transitions[index + 1];
+    const when = next ? duration(Date.parse(next.at) - Date.parse(at)) : time(at, visit.nowMs);
+    return h`<li class="${next ? "faint" : phaseTone(phase)}"><b>${phase}</b> <small>${when} ${code}</small></li>`;
+  });
+  const release = status?.upgrade?.releaseName;
+  const source = release && [", from release ", link(resourcePath("AgentRelease", release), release)];
+  return steps.length > 0 &&
+    panel(
+      "Latest upgrade",
+      h`<p>To ${targetVersion ?? "an unknown version"}${source}</p><ol class="phases">${steps}</ol>`,
+    );
+}
+
+async function releaseHistory(visit: Visit, name: string): Promise<Content> {
+  const [rollouts, changes] = await Promise.all([
+    visit.rollouts(name),
+    visit.history(`changes ${name}`, (fleet) => fleet.releaseChanges(name)),
+  ]);
+  if (rollouts === undefined || changes === undefined) return READING;
+  if (rollouts.length + changes.length === 0) return undefined;
+  return description([rolloutsSection(rollouts, visit.nowMs), changesSection(explainChanges(changes), visit.nowMs)]);
+}
+
+async function scheduleHistory(visit: Visit, name: string): Promise<Content> {
+  const [ticks, runs] = await Promise.all([
+    visit.history(`ticks ${name}`, (fleet) => fleet.ticks(name)),
+    visit.endedRuns(),
+  ]);
+  if (ticks === undefined || runs === undefined) return READING;
+  const { pager, rows } = paged(visit, tickOutcomes(ticks, runs), "#history", DASHBOARD_RUNS_MAX);
+  const list = table(
+    "Ticks",
+    TICK_COLUMNS,
+    rows,
+    ({ outcome, run }) => outcome ? endedRunPath(outcome) : run && resourcePath("TaskRun", run),
+  );
+  return list && panel("History", list, pager);
+}
+
+async function runRecord(visit: Visit, name: string, exists: boolean): Promise<Content> {
+  if (exists) return undefined;
+  const runs = await visit.endedRuns();
+  if (runs === undefined) return READING;
+  const run = runs.find((run) => run.name === name && run.runId === (visit.query("uid") ?? run.runId));
+  return run && [
+    endedRunProgress(visit, run),
+    description([{
+      fields: [
+        ["UID", run.runId],
+        ...placementFields(run.spec),
+        ["Created", run.createdAt],
+        ["Ended", run.completedAt],
+        ["Late results", `${run.lateSucceeded} succeeded, ${run.lateFailed} failed`],
+        ["Last error", run.lastError],
+      ],
+    }]),
+  ];
+}

@@ -1,0 +1,135 @@
+/**
+ * A year of runs: a square for each, in a row for each schedule, then totals by month and the list.
+ *
+ * @module
+ */
+import { DASHBOARD_RUNS_MAX } from "../../contracts/limits.ts";
+import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
+import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
+import { age, joined } from "../../fleet/display/format.ts";
+import { reasonsText } from "../../fleet/history/sections.ts";
+import { nextTicks } from "../../fleet/kinds/task_schedule.ts";
+import { START_RUN } from "../actions.ts";
+import { paged, table } from "../parts/blocks.ts";
+import { controls } from "../parts/findings.ts";
+import { heading, type Page } from "../parts/layout.ts";
+import {
+  amount,
+  type Content,
+  endedRunPath,
+  h,
+  link,
+  number,
+  panel,
+  READING,
+  remark,
+  resourcePath,
+  timeText,
+  withQuery,
+} from "../parts/markup.ts";
+import type { Visit } from "../visit.ts";
+import { resourceTable } from "./resource.ts";
+
+type Run = TaskHistoryRecord;
+
+/** Per schedule and month: enough for a daily one. */
+const SQUARES_MAX = 31;
+
+export function runMark({ phase }: Run): [tone: Tone, sign: string] {
+  return phase === "Complete" ? ["good", "✓"] : phase === "Failed" ? ["bad", "✕"] : ["faint", "–"];
+}
+
+const monthOf = ({ completedAt }: Run) => completedAt.slice(0, 7);
+const monthText = (month: string) => new Date(month).toUTCString().slice(8, 16);
+const monthPath = (month: string) => `${withQuery("/runs", { month })}#ended-runs`;
+const failures = (runs: readonly Run[]) => runs.filter(({ phase }) => phase === "Failed");
+
+export async function runsPage(visit: Visit): Promise<Page> {
+  const { live: { view }, nowMs } = visit;
+  const [history, ticks] = await Promise.all([visit.endedRuns(), visit.history("ticks", (fleet) => fleet.ticks())]);
+  const ended = history ?? [];
+  const active = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
+  const scheduleOf = new Map(ticks?.map(({ name, run }) => [run, name]));
+  const bySchedule = Map.groupBy(ended, ({ name }) => scheduleOf.get(name));
+  // Sorting puts undefined, the runs without a schedule, last.
+  const year = [...new Set([...view.schedules.keys(), ...bySchedule.keys()])].sort().map((name) =>
+    yearRow(visit, name, bySchedule.get(name) ?? [])
+  );
+  const month = visit.query("month");
+  const { pager, rows } = paged(
+    visit,
+    ended.filter((run) => !month || monthOf(run) === month),
+    "#ended-runs",
+    DASHBOARD_RUNS_MAX,
+  );
+  const lead = history &&
+    `${amount(ended.length, "system upgrade")} ended in the past year; ${number(failures(ended).length)} failed.`;
+  const body = [
+    heading("Runs", lead, controls(visit, [START_RUN])),
+    active.length > 0 && panel("Under way", await resourceTable(visit, "TaskRun", active)),
+    year.length > 0 &&
+    panel(
+      "The past year",
+      ticks ? year : READING,
+      h`<p class="legend">✓ succeeded · ✕ failed · – deleted before its end</p>`,
+    ),
+    ended.length > 0 &&
+    panel("By month", table("Months", MONTH_COLUMNS, [...Map.groupBy(ended, monthOf)], ([month]) => monthPath(month))),
+    panel(
+      "Ended runs",
+      month && h`<p>Only ${month}. ${link("/runs#ended-runs", "Show all")}</p>`,
+      history ? table("Ended runs", runColumns(nowMs), rows, endedRunPath) ?? remark("None.") : READING,
+      pager,
+    ),
+  ];
+  return { title: "Runs", body };
+}
+
+function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonly Run[]): Content {
+  const schedule = live.view.schedules.get(name ?? "");
+  const ticks = schedule && joined(nextTicks(schedule, nowMs).map((tick) => timeText(tick, nowMs)));
+  const next = schedule === undefined ? "deleted" : schedule.spec.suspend ? "suspended" : `next: ${ticks ?? "never"}`;
+  const byMonth = Map.groupBy(runs.toReversed(), monthOf);
+  const now = new Date(nowMs);
+  // A year touches thirteen calendar months.
+  const months = Array.from({ length: 13 }, (_, index) => {
+    const month = new Date(Date.UTC(now.getUTCFullYear() - 1, now.getUTCMonth() + index)).toISOString().slice(0, 7);
+    const all = byMonth.get(month) ?? [];
+    const kept = new Set([...new Set([...failures(all), ...all])].slice(0, SQUARES_MAX));
+    const squares = all.filter((run) => kept.has(run)).map((run) => {
+      const [tone, sign] = runMark(run);
+      const label = `${run.name}, ${
+        timeText(run.completedAt, nowMs)
+      }: ${run.reason}, ${run.succeeded} of ${run.targets}`;
+      // The list below has the same links, so the keyboard skips these.
+      return h`<a class="tile ${tone}" href="${
+        endedRunPath(run)
+      }" title="${label}" aria-label="${label}" tabindex="-1">${sign}</a>`;
+    });
+    const more = all.length > kept.size && link(monthPath(month), `+${all.length - kept.size}`);
+    return h`<li><small>${monthText(month)}</small><p class="tiles">${squares}${more}</p></li>`;
+  });
+  const title = name === undefined
+    ? "Started by hand"
+    : h`${link(resourcePath("TaskSchedule", name), name)} <small>${next}</small>`;
+  return h`<h3>${title}</h3><ol class="year">${months}</ol>`;
+}
+
+const MONTH_COLUMNS: readonly Column<[month: string, runs: Run[]]>[] = [
+  { title: "MONTH", cell: ([month]) => monthText(month) },
+  numberColumn("RUNS", ([, runs]) => runs.length),
+  numberColumn("FAILED RUNS", ([, runs]) => failures(runs).length, "bad"),
+  numberColumn("UPGRADES", ([, runs]) => runs.reduce((sum, { succeeded }) => sum + succeeded, 0)),
+  numberColumn("FAILED UPGRADES", ([, runs]) => runs.reduce((sum, { failed }) => sum + failed, 0), "bad"),
+];
+
+function runColumns(nowMs: number): Column<Run>[] {
+  return [
+    { title: "NAME", cell: ({ name }) => name },
+    { title: "ENDED", cell: ({ completedAt }) => timeText(completedAt, nowMs) },
+    { title: "RESULT", cell: (run) => toned(run.reason, runMark(run)[0]) },
+    { title: "DONE", align: "right", cell: ({ succeeded, targets }) => `${succeeded}/${targets}` },
+    { title: "TOOK", align: "right", cell: (run) => age(Date.parse(run.completedAt) - Date.parse(run.createdAt)) },
+    { title: "FAILURES", cuttable: true, cell: ({ lastError, reasons }) => reasonsText(reasons) ?? lastError },
+  ];
+}

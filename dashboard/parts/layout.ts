@@ -1,0 +1,98 @@
+/**
+ * The frame around every page: navigation, and the banners that say how far to trust it.
+ *
+ * @module
+ */
+import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../../contracts/limits.ts";
+import { age } from "../../fleet/display/format.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { Visit } from "../visit.ts";
+import { amount, type Content, h, type Markup, timeText } from "./markup.ts";
+
+export interface Page {
+  readonly title: string;
+  readonly body: Content;
+  readonly status?: 200 | 404 | 409 | 422 | 500 | 503;
+  /** A question or its result, which must not change under the reader. */
+  readonly isStill?: true;
+}
+
+const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deployments"], ["/runs", "Runs"], [
+  "/devices",
+  "Devices",
+]] as const;
+
+export function heading(title: string, lead: Content, controls?: Content): Markup {
+  return h`<div class="heading"><div><h1>${title}</h1><p class="lead">${lead}</p></div>${controls}</div>`;
+}
+
+export function messagePage(status: NonNullable<Page["status"]>, title: string, text: string): Page {
+  return { title, status, body: heading(title, text) };
+}
+
+/** `visit` is undefined if there is no fleet to show. */
+export async function layout({ body, isStill, title }: Page, fleetName: string, visit?: Visit): Promise<Markup> {
+  const findings = (await visit?.report())?.findings ?? [];
+  const urgent = findings.filter(({ urgent }) => urgent).length;
+  const operator = findings.find(({ code }) => code === "OperatorDown");
+  const section = `/${visit?.url.pathname.split("/")[1]}`.replace("/schedules", "/runs");
+  const tabs = TABS.map(([path, name]) => {
+    const badge = path === "/" && urgent > 0 &&
+      h` <span class="badge">${urgent}<span class="unseen"> urgent</span></span>`;
+    return h`<a href="${path}" ${path === section && h`aria-current="page"`}>${name}${badge}</a>`;
+  });
+  const notes = [
+    ...operator ? [`${operator.what}, so states and counts may be out of date`] : [],
+    ...visit ? caveats(visit) : [],
+  ];
+  const oldSinceMs = visit?.live.oldSinceMs;
+  const outage = visit && oldSinceMs !== undefined && h`<p class="alarm"><b>Out of date.</b>
+    The dashboard lost contact with the fleet at ${timeText(oldSinceMs, visit.nowMs)} UTC, and keeps trying.</p>`;
+  return h`<!doctype html>
+<html lang="en">
+<head>
+  <meta charset="utf-8">
+  <meta name="viewport" content="width=device-width, initial-scale=1">
+  <title>${urgent > 0 && `(${urgent}) `}${title} · ${fleetName} · Harmony Fleet</title>
+  <link rel="icon" href="/icon.svg">
+  <link rel="stylesheet" href="/style.css">
+  <script type="module" src="/live.js"></script>
+</head>
+<body ${!isStill && h`data-poll-ms="${DASHBOARD_POLL_MS}" data-timeout-ms="${DASHBOARD_OLD_AFTER_MS}"`}>
+  <div id="offline" role="alert"></div>
+  <div id="spoken" class="unseen" role="status"></div>
+  <div id="page">
+    <header>
+      <a class="skip" href="#main">Skip to content</a>
+      <span class="brand"><img src="/icon.svg" alt="" width="22" height="22">Harmony Fleet</span>
+      <nav aria-label="Pages">${tabs}</nav>
+      <p class="pulse">${fleetName}${visit && !visit.canAct && " · read-only"}${
+    visit && !isStill && !outage && pulse(visit)
+  }</p>
+    </header>
+    <div id="outage" role="alert">${outage}</div>
+    <main id="main"><div id="notes">${notes.map((note) => h`<p class="banner">${note}</p>`)}</div>${body}</main>
+  </div>
+</body>
+</html>`;
+}
+
+function pulse({ lagMs, nowMs }: Visit): Markup {
+  return h` <span class="live">Live at ${timeText(nowMs, nowMs)} UTC${
+    lagMs > 0 && `, details ${age(lagMs)} old`
+  }</span>`;
+}
+
+function* caveats({ live, notes }: Visit): Iterable<string> {
+  if (!live.isLoaded) {
+    yield `Still reading the fleet: ${
+      amount(live.view.devices.size, "device")
+    } so far. Counts and lists are incomplete.`;
+  }
+  if (live.fleet.isStoreUnused) yield "The operator uses Kubernetes, but this dashboard reads the unused store in NATS";
+  for (const [kind, problems] of live.unreadable) {
+    const [first] = problems.values();
+    if (first) yield `${amount(problems.size, `unreadable ${KINDS[kind].singular}`)} left out. ${first}`;
+  }
+  yield* notes;
+}

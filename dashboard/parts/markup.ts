@@ -1,0 +1,115 @@
+/**
+ * The template tag behind all of the dashboard's HTML, and the way it writes numbers, times and links.
+ *
+ * @module
+ */
+import { html } from "hono/html";
+import type { HtmlEscapedString } from "hono/utils/html";
+import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import { SITE_LABEL } from "../../fleet/status/fleet_counts.ts";
+import { printable } from "../../lib/printable.ts";
+
+export type Markup = HtmlEscapedString;
+/** `false` and `undefined` leave nothing. */
+export type Content = Markup | string | number | false | undefined | readonly Content[];
+
+/** Escapes every string, and makes visible the characters that could hide or reorder text. */
+export function h(strings: TemplateStringsArray, ...values: Content[]): Markup {
+  const visible = (value: Content): Content =>
+    typeof value === "string" ? printable(value) : Array.isArray(value) ? value.map(visible) : value;
+  return html(strings, ...values.map(visible)) as Markup;
+}
+
+/** Escapes markup but keeps every character, for a form value that must come back unchanged. */
+export function verbatim(text: string): Markup {
+  return html`${text}` as Markup;
+}
+
+/** `12,480` */
+export function number(count: number): string {
+  return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
+}
+
+/** `12,480 devices` */
+export function amount(count: number, noun: string): string {
+  return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+export function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+export const DAY_MS = 86_400_000;
+
+/** `9 Jun` */
+export function dayText(atMs: number): string {
+  return new Date(atMs).toUTCString().slice(5, 11).replace(/^0/, "");
+}
+
+/** In UTC, and as short as is unambiguous: `03:07`, `9 Jun 03:07` or `9 Jun 2025`. */
+export function timeText(at: string | number, nowMs: number): string {
+  const date = new Date(at);
+  const [atMs, clock] = [date.getTime(), date.toUTCString().slice(-12, -7)];
+  if (Math.floor(atMs / DAY_MS) === Math.floor(nowMs / DAY_MS)) return clock;
+  return `${dayText(atMs)} ${Math.abs(atMs - nowMs) < 180 * DAY_MS ? clock : date.getUTCFullYear()}`;
+}
+
+export function time(at: string, nowMs: number): Markup {
+  return h`<time datetime="${at}" title="${at}">${timeText(at, nowMs)}</time>`;
+}
+
+export const KIND_PATHS: Readonly<Record<ResourceKind, string>> = {
+  Device: "/devices",
+  AgentRelease: "/releases",
+  FleetDeployment: "/deployments",
+  TaskRun: "/runs",
+  TaskSchedule: "/schedules",
+};
+
+export function withQuery(path: string, query: Readonly<Record<string, string | undefined>>): string {
+  const given = Object.entries(query).flatMap(([name, value]) => value ? [[name, value]] : []);
+  return given.length === 0 ? path : `${path}?${new URLSearchParams(given)}`;
+}
+
+export function resourcePath(kind: ResourceKind, name: string): string {
+  return `${KIND_PATHS[kind]}/${encodeURIComponent(name)}`;
+}
+
+/** Names can be reused, so the record of a run needs its UID. */
+export function endedRunPath({ name, runId }: { readonly name: string; readonly runId: string }): string {
+  return withQuery(resourcePath("TaskRun", name), { uid: runId });
+}
+
+export function sitePath(site: string): string {
+  return withQuery("/devices", { q: `${SITE_LABEL}=${site}` });
+}
+
+/** Takes apart the subject of a finding, such as `release/agent-1-5`. */
+export function parseSubject(subject: string) {
+  const [word = "", name = ""] = subject.split("/");
+  const kind = RESOURCE_KINDS.find((known) => KINDS[known].singular === word);
+  return {
+    word: kind === "TaskRun" ? "run" : word,
+    name,
+    kind,
+    path: kind ? resourcePath(kind, name) : word === "site" ? sitePath(name) : undefined,
+  };
+}
+
+export function link(path: string | undefined, content: Content): Content {
+  return path === undefined ? content : h`<a href="${path}">${content}</a>`;
+}
+
+/** Its id is the title in kebab case. */
+export function panel(title: string, ...content: Content[]): Markup {
+  return h`<section class="panel" id="${
+    title.toLowerCase().replace(/\W+/g, "-")
+  }"><h2>${title}</h2>${content}</section>`;
+}
+
+export function remark(text: string): Markup {
+  return h`<p class="faint">${text}</p>`;
+}
+
+export const READING = remark("Reading…");

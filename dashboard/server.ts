@@ -1,0 +1,162 @@
+/**
+ * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start.
+ *
+ * @module
+ */
+import { type Context, Hono } from "hono";
+import { bodyLimit } from "hono/body-limit";
+import { etag } from "hono/etag";
+import { errorText, FleetError } from "../contracts/errors.ts";
+import { DASHBOARD_FORM_MAX_BYTES } from "../contracts/limits.ts";
+import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
+import type { FleetAccess } from "../fleet/fleet_access.ts";
+import type { Logger } from "../lib/log.ts";
+import { keyHolderOnly, loopbackNamesOnly, ownFormsOnly } from "./access.ts";
+import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./actions.ts";
+import icon from "./browser/icon.svg" with { type: "text" };
+import script from "./browser/live.js" with { type: "text" };
+import pageStyle from "./browser/page.css" with { type: "text" };
+import partStyle from "./browser/parts.css" with { type: "text" };
+import chartStyle from "./browser/charts.css" with { type: "text" };
+import { LiveFleet } from "./live_fleet.ts";
+import { actionPage } from "./pages/action.ts";
+import { devicesPage } from "./pages/devices.ts";
+import { nowPage } from "./pages/now.ts";
+import { listPage, resourcePage } from "./pages/resource.ts";
+import { runsPage } from "./pages/runs.ts";
+import { layout, messagePage, type Page } from "./parts/layout.ts";
+import { KIND_PATHS } from "./parts/markup.ts";
+import { Visit } from "./visit.ts";
+
+export interface DashboardOptions {
+  readonly host: string;
+  /** With 0 the system picks one. */
+  readonly port: number;
+  /** Tells this fleet from others, in the header and the title. */
+  readonly fleetName: string;
+  /** Makes it one person's dashboard. Without it, no route writes. */
+  readonly personal?: { readonly key: string; readonly run: RunCommand };
+  /** Accepts any host name. */
+  readonly behindProxy?: boolean;
+  readonly log: Logger;
+}
+
+const HEADERS = {
+  "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+    "connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+  "x-content-type-options": "nosniff",
+  "referrer-policy": "no-referrer",
+  "cache-control": "private, no-cache",
+};
+
+const ASSETS = [
+  ["/style.css", "text/css", pageStyle + partStyle + chartStyle],
+  ["/live.js", "text/javascript", script],
+  ["/icon.svg", "image/svg+xml", icon],
+] as const;
+
+export class Dashboard implements AsyncDisposable {
+  /** Shown until {@link show} is called. */
+  waitingFor = "Connecting to NATS";
+  readonly #options: DashboardOptions;
+  readonly #closing = new AbortController();
+  readonly #server: Deno.HttpServer<Deno.NetAddr>;
+  #live: LiveFleet | undefined;
+
+  /** Listens until it is disposed. @throws {FleetError} `E_LISTEN` */
+  constructor(options: DashboardOptions) {
+    this.#options = options;
+    const { host, port } = options;
+    const { fetch } = this.#routes();
+    try {
+      this.#server = Deno.serve({ hostname: host, port, signal: this.#closing.signal, onListen: () => {} }, fetch);
+    } catch (error) {
+      throw new FleetError(`Cannot listen on ${host}, port ${port}: ${errorText(error)}`, { code: "E_LISTEN" });
+    }
+  }
+
+  get port(): number {
+    return this.#server.addr.port;
+  }
+
+  /** Follows a fleet until the signal aborts. */
+  show(fleet: FleetAccess, signal: AbortSignal): Promise<void> {
+    this.#live = new LiveFleet(fleet, this.#options.log);
+    return this.#live.run(signal);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort();
+    return this.#server.finished;
+  }
+
+  #routes(): Hono {
+    const { behindProxy, fleetName, log, personal } = this.#options;
+    const app = new Hono({ strict: false });
+    app.use(async (c, next) => {
+      await next();
+      for (const [name, value] of Object.entries(HEADERS)) c.header(name, value);
+    });
+    app.get("/healthz", (c) => c.text("ok\n"));
+    if (!behindProxy) app.use(loopbackNamesOnly);
+    if (personal) app.use(keyHolderOnly(personal.key));
+    app.get("*", etag());
+    for (const [path, type, text] of ASSETS) {
+      app.get(path, (c) => c.body(text, 200, { "content-type": `${type}; charset=utf-8` }));
+    }
+    app.get("/", this.#page(nowPage));
+    app.get("/devices", this.#page(devicesPage));
+    app.get("/runs", this.#page(runsPage));
+    for (const kind of ["AgentRelease", "FleetDeployment", "TaskSchedule"] as const) {
+      app.get(KIND_PATHS[kind], this.#page((visit) => listPage(visit, kind)));
+    }
+    for (const kind of RESOURCE_KINDS) {
+      app.get(
+        `${KIND_PATHS[kind]}/:name`,
+        this.#page((visit, c) => resourcePage(visit, kind, c.req.param("name") ?? "")),
+      );
+    }
+    if (personal) this.#addActions(app, personal.run);
+    app.notFound(this.#page(() => messagePage(404, "Not found", "There is no such page.")));
+    app.onError(async (error, c) => {
+      log.state("page", "cannot show a page", { error: errorText(error) }, "error");
+      return c.html(await layout(messagePage(500, "Cannot show this page", errorText(error)), fleetName), 500);
+    });
+    return app;
+  }
+
+  #addActions(app: Hono, run: RunCommand): void {
+    const tooLarge = `Cannot accept a form of more than ${DASHBOARD_FORM_MAX_BYTES} bytes: use 'fleetctl apply -f'\n`;
+    app.post(
+      "*",
+      ownFormsOnly,
+      bodyLimit({ maxSize: DASHBOARD_FORM_MAX_BYTES, onError: (c) => c.text(tooLarge, 413) }),
+    );
+    // One form at a time, so that the second half of a double click sees what the first has done.
+    let previous: Promise<unknown> = Promise.resolve();
+    const add = (action: Action, kind?: ResourceKind) =>
+      app.on(
+        ["GET", "POST"],
+        actionPath(action) + (kind ? "/:name" : ""),
+        this.#page(async (visit, c) => {
+          const request = { action, run, target: kind && { kind, name: c.req.param("name") ?? "" } };
+          if (c.req.method !== "POST") return await actionPage(visit, request);
+          const form = new URLSearchParams(await c.req.text());
+          const page = previous.then(() => actionPage(visit, request, form));
+          previous = page.catch(() => {});
+          return await page;
+        }),
+      );
+    for (const kind of RESOURCE_KINDS) for (const action of ACTIONS[kind]) add(action, kind);
+    for (const action of [START_RUN, APPLY]) add(action);
+  }
+
+  #page(render: (visit: Visit, c: Context) => Page | Promise<Page>): (c: Context) => Promise<Response> {
+    const { fleetName, personal } = this.#options;
+    return async (c) => {
+      const visit = this.#live && new Visit(this.#live, new URL(c.req.url), personal !== undefined);
+      const page = visit ? await render(visit, c) : messagePage(503, "Cannot read the fleet yet", this.waitingFor);
+      return c.html(await layout(page, fleetName, visit), page.status ?? 200);
+    };
+  }
+}

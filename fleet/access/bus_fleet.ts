@@ -1,0 +1,136 @@
+/**
+ * Implements {@link FleetAccess} over a NATS connection.
+ *
+ * @module
+ */
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import type { Decoder } from "../../contracts/codec.ts";
+import { heartbeat } from "../../contracts/device.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import {
+  historyFilter,
+  OPERATOR_HEARTBEAT_KEY,
+  releaseChangeKey,
+  releaseChangeRecord,
+  tickRecord,
+} from "../../contracts/history.ts";
+import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
+import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
+import type { FleetAccess } from "../fleet_access.ts";
+import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
+import { isOnKubernetes, openStore } from "../stores/open_store.ts";
+import type { OnMalformed, ResourceStore } from "../stores/port.ts";
+import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
+import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
+import {
+  decodeEntry,
+  readBucketUsage,
+  readDeployments,
+  readHeartbeatTimes,
+  readHistory,
+  readRollouts,
+  readSystemUpgrades,
+  readTask,
+  readTaskHistory,
+} from "./read_buckets.ts";
+
+export interface FleetOptions {
+  /** Selects the Kubernetes store. */
+  readonly cluster?: ClusterAccess | undefined;
+  /** For each request to the API server. */
+  readonly timeoutMs: number;
+  readonly onMalformed?: OnMalformed;
+}
+
+/** Closing the result closes the bus. @throws {FleetError} `E_BUS_NO_BUCKET` if the operator has never run */
+export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<FleetAccess> {
+  // A task's deadline counts from its creation time, which must not depend on this machine's clock.
+  const skewMs = await bus.clockSkewMs() ?? 0;
+  const nowMs = () => Date.now() - skewMs;
+  const { cluster, onMalformed = () => {}, timeoutMs } = options;
+  const contact = new ClusterContact();
+  const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
+  const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
+  const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core));
+  if (cluster !== undefined) return { ...fleet, onConnection: contact.listen };
+  return { ...fleet, isStoreUnused: await isOnKubernetes(bus) };
+}
+
+/** Tells listeners when a watch loses the API server, and when it is back. */
+class ClusterContact {
+  readonly #listeners = new Set<(connected: boolean) => void>();
+  #isConnected = true;
+
+  readonly listen = (listener: (connected: boolean) => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  readonly report = (_kind: string, error?: Error) => {
+    if (this.#isConnected === (error === undefined)) return;
+    this.#isConnected = !this.#isConnected;
+    for (const listener of this.#listeners) listener(this.#isConnected);
+  };
+}
+
+export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => number, space?: BucketSpace): FleetAccess {
+  const deviceDocument = <T>(bucket: BucketName, decoder: Decoder<T>, maxBytes: number) => (deviceId: string) => {
+    const read = async () => decodeEntry(await (await bus.bucket(bucket)).get(deviceKey(deviceId)), decoder, maxBytes);
+    return orUnavailable(read(), { kind: "unavailable" } as const);
+  };
+  return {
+    store,
+    loginInClear: bus.loginInClear,
+    nowMs: brokerNowMs,
+    operatorInfo: async () => {
+      const read = async () => await (await bus.bucket(BUCKETS.resources)).get(OPERATOR_INFO_KEY);
+      const decoded = read().then((entry) => decodeEntry(entry, operatorInfo, DEVICE_DOCUMENT_MAX_BYTES));
+      return await orUnavailable(decoded, { kind: "unavailable" } as const);
+    },
+    heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
+    upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
+    upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),
+    heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
+    deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
+    systemUpgrades: (deviceId) => orUnavailable(readSystemUpgrades(bus, deviceId), { found: [] }),
+    task: (runId) => orUnavailable(readTask(bus, runId), { plan: null, leftOut: null, found: new Map() }),
+    taskHistory: () => orUnavailable(readTaskHistory(bus), { found: [], unreadable: [] }),
+    rollouts: (name) => orUnavailable(readRollouts(bus, name), { found: [], unreadable: [] }),
+    releaseChanges: (name) =>
+      orUnavailable(readHistory(bus, historyFilter("change", name), releaseChangeRecord), {
+        found: [],
+        unreadable: [],
+      }),
+    recordReleaseChange: async (record) => {
+      const history = await bus.bucket(BUCKETS.taskHistory);
+      await history.put(releaseChangeKey(record), new TextEncoder().encode(JSON.stringify(record)));
+    },
+    ticks: (name) =>
+      orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),
+    operatorHeartbeatTime: () => {
+      const reading = bus.bucket(BUCKETS.taskHistory).then((history) => history.get(OPERATOR_HEARTBEAT_KEY));
+      return orUnavailable(reading.then((entry) => ({ found: entry?.receivedAtMs })), { found: undefined });
+    },
+    bucketUsage: () => orUnavailable(readBucketUsage(space), { found: new Map() }),
+    onConnection: (listener) =>
+      bus.onStatus(({ kind }) => {
+        if (kind === "connected" || kind === "disconnected") listener(kind === "connected");
+      }),
+    close() {
+      store.close?.();
+      return bus.close();
+    },
+  };
+}
+
+/** If a bucket is missing or forbidden, returns the fallback together with that problem. */
+async function orUnavailable<T, F>(reading: Promise<T>, fallback: F): Promise<T | F & { problem: string }> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!isFleetError(error, "E_BUS_NO_BUCKET") && !isFleetError(error, "E_BUS_AUTH")) throw error;
+    return { ...fallback, problem: errorText(error) };
+  }
+}

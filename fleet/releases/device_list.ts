@@ -1,0 +1,47 @@
+/**
+ * The devices behind each count of a release.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { labelsMatch } from "../../contracts/placement.ts";
+import type { Column } from "../display/blocks.ts";
+import { ageOf, kebab } from "../display/format.ts";
+import { deviceReason, deviceState } from "../kinds/device.ts";
+import type { Labels } from "../kinds/kind.ts";
+import { FAILING_STATES, failureOf, TARGET_STATES, targetState } from "./release_counts.ts";
+
+export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab)];
+
+export function releaseDeviceColumns(name: string) {
+  return <T extends { readonly device: Device }>(liveness: Column<T>[], nowMs: number): Column<T>[] => [
+    ...liveness,
+    { title: "AGENT", cell: ({ device }) => device.status?.agentVersion },
+    { title: "COUNTED", cell: ({ device }) => countedAs(device) },
+    { title: "STATE", cell: ({ device }) => deviceState(device) },
+    { title: "REASON", cell: ({ device }) => deviceReason(device) },
+    { title: "SINCE", cell: ({ device }) => ageOf(device.status?.upgrade?.updatedAt, nowMs) },
+    { title: "ERROR", cuttable: true, cell: ({ device }) => errorOf(device, name) },
+  ];
+}
+
+export function devicesInPhase(devices: readonly Device[], release: string, phase: string, selector: Labels): Device[] {
+  return devices
+    .filter((device) =>
+      device.status?.desiredRelease === release && labelsMatch({ matchLabels: selector }, device.metadata.labels ?? {})
+    )
+    .filter((device) => phase === "targets" || countedAs(device) === phase);
+}
+
+/** Uses the function that the operator counts with, so a list always matches its count. */
+function countedAs({ status }: Device): string | undefined {
+  const state = status && targetState(status);
+  return state && kebab(state);
+}
+
+/** A device's latest upgrade may belong to another release. That matters only if it is why this one fails. */
+function errorOf({ status }: Device, release: string): string | undefined {
+  if (status === undefined) return undefined;
+  const { releaseName = release, error } = failureOf(status) ?? {};
+  return error && (releaseName === release || FAILING_STATES.has(targetState(status) ?? "pending")) ? error : undefined;
+}

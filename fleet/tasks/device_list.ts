@@ -1,0 +1,106 @@
+/**
+ * The devices behind each count of a run: its stored plan, joined with what they report.
+ *
+ * @module
+ */
+import type { SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
+import type { TaskRun } from "../../contracts/task_run.ts";
+import { type Column, toned } from "../display/blocks.ts";
+import { ageOf } from "../display/format.ts";
+import { reportedValue, type TaskOnDevices, type TaskTargetDocuments } from "../fleet_access.ts";
+import { lateFromMs } from "./history.ts";
+import type { TaskPlan } from "./plan.ts";
+import { systemUpgrade } from "./system_upgrade.ts";
+import { TASK_TARGET_STATES, type TaskTargetState, taskTargetState } from "./targets.ts";
+
+export const TASK_PHASE_NAMES = ["targets", "canaries", "released", ...TASK_TARGET_STATES, "left-out"];
+
+/** A target, or a device that was left out. */
+interface TaskDevice extends TaskTargetDocuments {
+  readonly deviceId: string;
+  readonly isCanary: boolean;
+  readonly state: TaskTargetState | "left-out";
+  /** Why it was left out. */
+  readonly reason?: string;
+}
+
+const NO_DOCUMENTS: TaskTargetDocuments = { hasIntent: false, hadIntent: false, status: { kind: "absent" } };
+
+/** The targets in a phase, in the order of the plan. */
+export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices["found"], phase: string) {
+  const { metadata: { uid: runId }, status: { completedAt, released = 0 } = {} } = run;
+  const endMs = lateFromMs({ completedAt, expiresAt: plan.manifest.expiresAt });
+  const target = (deviceId: string, isCanary: boolean): TaskDevice => {
+    const documents = found.get(deviceId) ?? NO_DOCUMENTS;
+    const { hadIntent, hasIntent, status } = documents;
+    // Intents and their deletion markers expire before the task does. The count still shows which waves were released.
+    const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
+    const wasReleased = hasIntent || hadIntent || released >= waveEnd;
+    const reported = status.kind === "value" ? status : null;
+    const state = taskTargetState(systemUpgrade, { deviceId, runId, hasIntent, wasReleased, status: reported }, endMs);
+    return { ...documents, deviceId, isCanary, state };
+  };
+  const all = [...plan.canaries.map((id) => target(id, true)), ...plan.others.map((id) => target(id, false))];
+  return all.filter((target) => isInPhase(target, phase, run));
+}
+
+export function leftOutOfRun(leftOut: TaskOnDevices["leftOut"]): TaskDevice[] {
+  return (leftOut ?? []).map(({ id, isCanary, reason }) => ({
+    ...NO_DOCUMENTS,
+    deviceId: id,
+    isCanary,
+    state: "left-out",
+    reason,
+  }));
+}
+
+export function isInPhase({ isCanary, state }: TaskDevice, phase: string, { status }: TaskRun): boolean {
+  if (phase === "targets") return true;
+  if (phase === "canaries") return isCanary;
+  if (phase === "released") return state !== "waiting";
+  // After a missed deadline, the operator counts every released device that did not succeed as failed.
+  const missedDeadline = status?.reason === "DeadlineExceeded" || status?.reason === "CanaryTimedOut";
+  if (phase === "failed" && missedDeadline) return state !== "waiting" && state !== "succeeded";
+  return state === phase;
+}
+
+export function reasonOf({ status, reason }: TaskDevice): string | undefined {
+  return reportedValue(status)?.reason ?? reason;
+}
+
+const STATE_TONES = {
+  waiting: "faint",
+  withdrawn: "faint",
+  unanswered: "busy",
+  running: "busy",
+  succeeded: "good",
+  failed: "bad",
+  late: "bad",
+  "left-out": "faint",
+} as const;
+
+export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], nowMs: number): Column<T>[] {
+  return [
+    { title: "CANARY", cell: ({ isCanary }) => isCanary ? "yes" : undefined },
+    ...liveness,
+    { title: "STATE", cell: ({ state }) => toned(state, STATE_TONES[state]) },
+    {
+      title: "PHASE",
+      cell: ({ status }) => status.kind === "unreadable" ? toned("unreadable", "bad") : reportedValue(status)?.phase,
+    },
+    { title: "REASON", cell: reasonOf },
+    { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.updatedAt, nowMs) },
+    { title: "PACKAGES", cell: ({ status }) => packageCounts(reportedValue(status)?.summary) },
+    {
+      title: "ERROR",
+      cuttable: true,
+      cell: ({ status }) => status.kind === "unreadable" ? status.problem : reportedValue(status)?.error,
+    },
+  ];
+}
+
+/** Upgraded, removed and kept back: `41, -1, 2 kept`. */
+function packageCounts({ upgraded, removed, kept }: SystemUpgradeSummary = {}): string | undefined {
+  if (upgraded === undefined) return undefined;
+  return `${upgraded.count}${removed?.count ? `, -${removed.count}` : ""}${kept?.count ? `, ${kept.count} kept` : ""}`;
+}

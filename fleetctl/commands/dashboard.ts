@@ -1,0 +1,82 @@
+/**
+ * `fleetctl dashboard`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import type { CommandLine, RunCommand } from "../../dashboard/actions.ts";
+import { Dashboard } from "../../dashboard/server.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { createLogger } from "../../lib/log.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { note, plainPaint } from "../render/terminal.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
+
+const HELP = `
+It listens on 127.0.0.1 until you press Ctrl-C. Its buttons run fleetctl with your login, so keep
+the address to yourself. For a team, run 'fleet-operator dashboard'.
+
+Examples:
+  fleetctl dashboard
+  fleetctl dashboard --port 8471  a fixed port, for 'ssh -L 8471:127.0.0.1:8471'`;
+
+type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitCode>;
+
+/** @param fleetctl Runs the command line behind a button */
+export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fleetctl): void {
+  async function dashboardCommand({ port = 0 }, { fleet, terminal }: CommandContext, signal: AbortSignal) {
+    const { settings, world } = runner;
+    const key = crypto.randomUUID();
+    // The buttons must reach the fleet on the page, even if the configuration has changed since.
+    const run = commandsOf(fleetctl, { ...world, ...settings && { resolveConnection: async () => settings } }, fleet);
+    await using dashboard = new Dashboard({
+      host: "127.0.0.1",
+      port,
+      fleetName: URL.parse(settings?.servers[0] ?? "")?.hostname || "fleet",
+      personal: { key, run },
+      log: createLogger({ level: "warn", format: "human" }),
+    });
+    await terminal.out(`http://127.0.0.1:${dashboard.port}/?key=${key}\n`);
+    await note(terminal, "open this address in a browser; press Ctrl-C to stop");
+    await dashboard.show(fleet, signal);
+    return EXIT.ok;
+  }
+  root.command("dashboard").description("serve a live web page of the fleet, for yourself")
+    .option("--port <number>", "listen on this port (default: any free one)", parsePort)
+    .addHelpText("after", HELP)
+    .action((options: { port?: number }) => runner.untilInterrupted(dashboardCommand, options));
+}
+
+function parsePort(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) <= 65_535) return Number(text);
+  throw new InvalidArgumentError("Expected a number from 0 to 65535.");
+}
+
+function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
+  return async ({ argv, devices, stdin }) => {
+    let text = "";
+    const out = async (more: string) => void (text += more);
+    const exitCode = await fleetctl(argv, {
+      ...world,
+      terminal: {
+        out,
+        err: out,
+        width: null,
+        paint: plainPaint,
+        errIsTerminal: false,
+        canAsk: false,
+        confirm: async () => null,
+      },
+      readInput: async () => new TextEncoder().encode(stdin),
+      ...devices && { openFleet: async () => withKnownDevices(fleet, devices) },
+    });
+    return { ok: exitCode === EXIT.ok, text: text.replace(/^Run with --help.*\n/m, "") };
+  };
+}
+
+/** Borrows the dashboard's connection, and so leaves it open. */
+function withKnownDevices(fleet: FleetAccess, devices: CommandLine["devices"]): FleetAccess {
+  const list = (async (kind) => kind === "Device" ? devices : await fleet.store.list(kind)) as ResourceStore["list"];
+  return { ...fleet, store: { ...fleet.store, list }, close: async () => {} };
+}

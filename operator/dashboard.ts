@@ -1,0 +1,87 @@
+/**
+ * `fleet-operator dashboard` and its `dashboard.json`. It is a process of its own, so a slow page never delays an
+ * intent, and its login needs no right to write.
+ *
+ * @module
+ */
+import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
+import { errorText, isFleetError } from "../contracts/errors.ts";
+import { shortText } from "../contracts/formats.ts";
+import { DASHBOARD_POLL_MS, DASHBOARD_PORT_DEFAULT, NATS_REQUEST_TIMEOUT_MS } from "../contracts/limits.ts";
+import { isLoopback } from "../dashboard/access.ts";
+import { Dashboard } from "../dashboard/server.ts";
+import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
+import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
+import { pause } from "../lib/async.ts";
+import { connectBus } from "../lib/bus/connect.ts";
+import { natsAuth, natsSecretFiles, natsSettings } from "../lib/bus/nats_settings.ts";
+import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
+import { systemClock } from "../lib/deadline.ts";
+import { LOG_LEVELS, type Logger } from "../lib/log.ts";
+import { kubernetesSettings } from "./config.ts";
+import { listenHost } from "./metrics/listener.ts";
+
+const dashboardConfig = refined(
+  object({
+    nats: natsSettings,
+    kubernetes: optional(kubernetesSettings),
+    /** Shown in the header. Default the first server's host. */
+    name: optional(shortText),
+    /** Default loopback. */
+    host: optional(listenHost),
+    /** Default {@link DASHBOARD_PORT_DEFAULT}. With 0 the system picks one, and the log names it. */
+    port: optional(integer(0, 65_535)),
+    /** Declares that only a login proxy can reach the port. */
+    behindProxy: optional(flag),
+    logLevel: optional(oneOf(LOG_LEVELS)),
+  }),
+  (config) => {
+    if (config.behindProxy || config.host === undefined || isLoopback(config.host)) return config;
+    throw decodeError("host", "must be a loopback address unless behindProxy is true, because the page has no login");
+  },
+);
+type DashboardConfig = Decoded<typeof dashboardConfig>;
+
+/** @throws {ConfigError} listing every problem */
+export async function loadDashboardConfig(path: string): Promise<DashboardConfig> {
+  const config = await readConfig(path, dashboardConfig);
+  await requireSecrets(path, natsSecretFiles(config.nats));
+  return config;
+}
+
+/** Listens before it connects, so that the page can say why NATS is out of reach. @throws {FleetError} `E_LISTEN` */
+export async function serveDashboard(
+  config: DashboardConfig,
+  cluster: ClusterAccess | undefined,
+  log: Logger,
+  signal: AbortSignal,
+): Promise<void> {
+  const { behindProxy = false, host = "127.0.0.1", nats, nats: { caFile, servers }, port = DASHBOARD_PORT_DEFAULT } =
+    config;
+  const fleetName = config.name || URL.parse(servers[0] ?? "")?.hostname || "fleet";
+  await using dashboard = new Dashboard({ host, port, fleetName, behindProxy, log });
+  log.info("serving the dashboard", { host, port: dashboard.port });
+  while (!signal.aborted) {
+    try {
+      await using open = new AsyncDisposableStack();
+      const bus = await connectBus({
+        servers,
+        name: "fleet-dashboard",
+        auth: natsAuth(nats),
+        ...caFile && { tls: { caFile } },
+      });
+      open.defer(() => bus.close());
+      const closed = new AbortController();
+      bus.onStatus(({ kind }) => kind === "closed" && closed.abort());
+      const fleet = await fleetOnBus(bus, { cluster, timeoutMs: NATS_REQUEST_TIMEOUT_MS });
+      open.defer(() => fleet.close());
+      log.state("connect", "reading the fleet", {});
+      await dashboard.show(fleet, AbortSignal.any([signal, closed.signal]));
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      dashboard.waitingFor = errorText(error);
+      log.state("connect", "cannot read the fleet yet", { error: errorText(error) }, "warn");
+    }
+    await pause(systemClock, DASHBOARD_POLL_MS, signal);
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * Drives the Chromium that is installed on this machine.
+ *
+ * @module
+ */
+import { type Browser, chromium, type Page } from "playwright-core";
+import { findProgram } from "../../../bench/find_program.ts";
+
+const CHROMIUM = Deno.env.get("HARMONY_CHROMIUM") ||
+  ["chromium", "chromium-browser", "google-chrome"].map((name) => findProgram(name)).find(Boolean);
+const NO_BROWSER = "no chromium in PATH or HARMONY_CHROMIUM";
+
+export function launchBrowser(): Promise<Browser> {
+  if (!CHROMIUM) throw new Error(`Cannot start a browser: ${NO_BROWSER}`);
+  const loopbackOnly = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
+  return chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-quic", ...loopbackOnly] });
+}
+
+/** Also fails on an error in the page's script, or a breach of its content security policy. */
+export function browserTest(name: string, fn: (page: Page, t: Deno.TestContext) => Promise<void>): void {
+  Deno.test({
+    name: CHROMIUM ? name : `${name} (skipped: ${NO_BROWSER})`,
+    ignore: !CHROMIUM,
+    // Playwright's timers and pipes outlive its browser.
+    sanitizeOps: false,
+    sanitizeResources: false,
+    async fn(t) {
+      await using browser = await launchBrowser();
+      const page = await browser.newPage({ permissions: ["clipboard-read", "clipboard-write"] });
+      page.setDefaultTimeout(60_000);
+      const errors: string[] = [];
+      page.on("pageerror", ({ message }) => errors.push(message));
+      page.on("console", (line) => line.text().includes("Content Security Policy") && errors.push(line.text()));
+      await fn(page, t);
+      if (errors.length > 0) throw new Error(errors.join("\n"));
+    },
+  });
+}
+
+/** Waits, without reloading, until an element has each of these texts. */
+export async function sees(page: Page, selector: string, ...texts: (string | RegExp)[]): Promise<void> {
+  for (const hasText of texts) {
+    await page.locator(selector, { hasText }).first().waitFor({ state: "attached" }).catch(async () => {
+      throw new Error(
+        `No "${hasText}" in ${selector} of ${page.url()}:\n${(await page.innerText("body")).slice(0, 2_000)}`,
+      );
+    });
+  }
+}

@@ -1,0 +1,175 @@
+import { assert, assertEquals } from "@std/assert";
+import { DASHBOARD_FORM_MAX_BYTES } from "../../../contracts/limits.ts";
+import { API_VERSION } from "../../../contracts/resource.ts";
+import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/actions.ts";
+import { resourcePath } from "../../../dashboard/parts/markup.ts";
+import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
+import { sampleDeviceStatus } from "../../fakes/memory_fleet.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
+import { OperatorWorld } from "../../integration/operator/operator_world.ts";
+import { startControlPlane } from "../../nats/control_plane.ts";
+import { browserTest, sees } from "./browser.ts";
+import { MARKUP, personalDashboard } from "./dashboard_world.ts";
+
+browserTest("one's own dashboard", async (page, t) => {
+  await using plane = await startControlPlane();
+  const world = await OperatorWorld.open({ connect: () => plane.connect("operator"), close: async () => {} });
+  await using _ = { [Symbol.asyncDispose]: () => world.close() };
+  const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS });
+  await using dashboard = await personalDashboard(plane);
+  const { origin } = new URL(dashboard.url);
+  const open = (path: string) => page.goto(origin + path);
+  const release = async () => (await world.store.get("AgentRelease", "agent"))?.spec;
+  const device = async (name: string) => (await world.store.get("Device", name))?.spec;
+  const unpressed = new Set([...Object.values(ACTIONS).flat(), APPLY, START_RUN].map((action) => actionPath(action)));
+  // By keyboard, which every button must support.
+  const enter = (text: string) => page.locator(".button", { hasText: new RegExp(`^${text}`) }).first().press("Enter");
+
+  async function ask(label: string, fields: Record<string, string> = {}): Promise<void> {
+    await enter(`${label}…`);
+    for (const [name, value] of Object.entries(fields)) await page.getByLabel(new RegExp(`^${name}`)).fill(value);
+    if (Object.keys(fields).length > 0) await enter("Preview");
+  }
+
+  async function press(label: string, preview: string, fields: Record<string, string> = {}): Promise<void> {
+    await ask(label, fields);
+    await sees(page, ".dialog:has([name=confirmed])", preview);
+    assertEquals(await page.locator(".injected").count(), 0);
+    unpressed.delete(/\/actions\/[\w-]+/.exec(page.url())?.[0] ?? "");
+    await enter("Yes");
+    await sees(page, "h1", "Done");
+    await enter("Continue");
+    await page.locator("[data-poll-ms]").waitFor();
+  }
+
+  await t.step("needs its key, which then leaves the address", async () => {
+    for (const path of ["/", "/?key=wrong"]) assertEquals((await open(path))?.status(), 401);
+    await page.goto(dashboard.url);
+    assertEquals([page.url(), await page.evaluate("document.cookie")], [`${origin}/`, ""]);
+    await sees(page, "main", "Nothing needs you now", "no devices yet");
+  });
+
+  await t.step("follows a release, and proceeds past its failed canary", async () => {
+    world.device("canary", { outcome: () => "rolled-back", heartbeatMs: 5_000 });
+    world.device("till", { heartbeatMs: 5_000 });
+    await world.groups("canary", ["edge"], { canary: "true" });
+    await world.groups("till", ["edge"]);
+    await sees(page, "main", "2 of 2 devices online");
+    await world.release("agent");
+    await sees(page, ".finding", "CanaryFailed");
+    await press("Proceed", "would proceed to 1 waiting device");
+    await sees(page, "figcaption", "1 of 2");
+  });
+
+  await t.step("changes nothing without a yes from its own page", async () => {
+    await ask("Pause");
+    const form = { confirmed: await page.locator("[name=confirmed]").inputValue() };
+    await page.request.get(page.url(), { params: form });
+    for (const headers of [{}, { "sec-fetch-site": "same-site" }]) {
+      assertEquals((await page.request.post(page.url(), { form, headers })).status(), 403);
+    }
+    const oversized = { data: "x".repeat(DASHBOARD_FORM_MAX_BYTES + 1), headers: { "sec-fetch-site": "same-origin" } };
+    assertEquals((await page.request.post(page.url(), oversized)).status(), 413);
+    await enter("Cancel");
+    assertEquals((await release())?.paused, false);
+  });
+
+  await t.step("pauses, resumes and retries, and records the author", async () => {
+    await press("Pause", "(dry run)");
+    assertEquals((await release())?.paused, true);
+    await press("Resume", "(dry run)");
+    await press("Retry", "(dry run)");
+    assertEquals([(await release())?.paused, (await release())?.revision], [false, 2]);
+    await sees(page, "#changes", `changed by ${MARKUP} (login admin@admins): fleetctl release pause`);
+  });
+
+  await t.step("acts once on a double click, and asks again if the preview is outdated", async () => {
+    // Paused, so that no new hold outdates the preview first.
+    await world.release("agent", { paused: true, revision: 5 });
+    await world.until(
+      "AgentRelease",
+      "agent",
+      ({ metadata, status }) => status?.observedGeneration === metadata.generation,
+    );
+    await world.rest();
+    await open("/actions/release-retry/agent");
+    const form = { confirmed: await page.locator("[name=confirmed]").inputValue() };
+    await Promise.all(
+      [1, 2].map(() => page.request.post(page.url(), { form, headers: { "sec-fetch-site": "same-origin" } })),
+    );
+    await enter("Yes");
+    await sees(page, "main", "changed since your preview");
+    assertEquals((await release())?.revision, 6);
+  });
+
+  await t.step("holds, retires and replaces a device, and explains bad input", async () => {
+    await open("/devices/till");
+    await ask("Hold", { Reason: "audit", Until: "soon" });
+    await enter("Yes");
+    await sees(page, "main", "must be a duration");
+    await enter("Cancel");
+    await press("Hold", "--until=2h", { Reason: `--help ${MARKUP}`, Until: "2h" });
+    await sees(page, "#details", `--help ${MARKUP}`);
+    await press("End hold", "catches up");
+    await press("Retire", "(dry run)", { Reason: "sold" });
+    assertEquals((await device("till"))?.retired?.reason, "sold");
+    await press("Reinstate", "(dry run)");
+    assertEquals(await device("till"), { groups: ["edge"] });
+    await press("Replace", "spare has never reported", { Successor: "spare" });
+    assertEquals(await device("spare"), { groups: ["edge"] });
+  });
+
+  await t.step("applies a manifest, drives a schedule and starts a run", async () => {
+    const spec = JSON.stringify({ schedule: { yearly: { month: 1, day: 1, at: "02:00" } }, template: runSpec() });
+    const Manifest =
+      `# ${MARKUP}\napiVersion: ${API_VERSION}\nkind: TaskSchedule\nmetadata:\n  name: os\nspec: ${spec}\n`;
+    await open("/releases");
+    await press("Apply a manifest", "taskschedule/os", { Manifest });
+    await open("/schedules/os");
+    await press("Suspend", "Every tick is skipped");
+    await press("Resume", "next tick");
+    await press("Run now", "(dry run)");
+    await sees(page, "#history", "run-now");
+    await open("/runs");
+    await press("Start a run", "--group=edge --group=lab", { Name: "once", Groups: "edge, lab" });
+    await sees(page, "#ended-runs", "once");
+  });
+
+  await t.step("says when the operator is away, and still confirms and deletes", async () => {
+    await world.deployment("web");
+    await world.until("FleetDeployment", "web", ({ status }) => status !== undefined);
+    await stopOperator();
+    const version = (await world.store.get("Device", "spare"))?.metadata.resourceVersion ?? "";
+    await world.store.replaceStatus(
+      "Device",
+      "spare",
+      sampleDeviceStatus({ sharedIdSince: new Date().toISOString() }),
+      version,
+    );
+    await world.deployment("web", { allowedGroups: ["lab"] });
+    await open("/devices/spare");
+    await sees(page, "#notes", "fleet-operator has not caught up");
+    await press("Confirm", "only one machine");
+    assert((await device("spare"))?.confirmedAt);
+    for (
+      const [kind, name] of [["Device", "spare"], ["FleetDeployment", "web"], ["TaskRun", "once"], [
+        "TaskSchedule",
+        "os",
+      ], ["AgentRelease", "agent"]] as const
+    ) {
+      await open(resourcePath(kind, name));
+      await press("Delete", "(dry run)");
+      assertEquals(await world.store.get(kind, name), null);
+    }
+    assertEquals([...unpressed], []);
+  });
+
+  await t.step("reports a missing right as fleetctl does", async () => {
+    await using viewer = await personalDashboard(plane, "dashboard");
+    await page.goto(viewer.url);
+    await page.goto(new URL("/actions/delete-device/till", viewer.url).href);
+    await enter("Yes");
+    await sees(page, "main", "That did not work", "check the login and its permissions");
+    assert(await device("till"));
+  });
+});

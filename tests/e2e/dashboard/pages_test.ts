@@ -1,0 +1,163 @@
+import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
+import axe from "axe-core";
+import type { Page } from "playwright-core";
+import { BUCKETS } from "../../../contracts/buckets.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { resourceKey } from "../../../fleet/stores/resource_document.ts";
+import { loadDashboardConfig } from "../../../operator/dashboard.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
+import { startControlPlane } from "../../nats/control_plane.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import { browserTest, sees } from "./browser.ts";
+import { MARKUP, storeBadNight, teamDashboard } from "./dashboard_world.ts";
+
+/** What each page must show. */
+const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
+  "/": [
+    "2 things need you now",
+    "architecture aarch64",
+    "at this pace",
+    "canaries passed",
+    "deadline",
+    "weekly-52",
+    `12 MiB free${MARKUP}`,
+  ],
+  "/releases": ["agent-2-4"],
+  "/releases/agent-2-4?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Artifacts"],
+  "/deployments": [`Requests${MARKUP}`],
+  "/deployments/timetable": ["ImageUnavailable on 3 devices", MARKUP],
+  "/runs": ["60 system upgrades ended", "Started by hand", /next: .+, .+, /, "1–50 of 60"],
+  "/runs/os-north": ["DiskFull on 4 devices", MARKUP],
+  "/runs/weekly-51": ["Only the history", `apt is busy${MARKUP}`],
+  "/schedules/weekly": ["Next ticks", "weekly-52"],
+  "/devices?q=site%3Dold-harbour": ["10 of 360 devices", "Stale"],
+  "/devices?by=site": ["36 sites"],
+  "/devices/till-00001": ["To 2.4.0, from release agent-2-4", `Debian${MARKUP}`],
+  [`/devices?q=${encodeURIComponent(MARKUP)}&page=-1`]: ["No device matches"],
+  [`/releases/${encodeURIComponent(`${MARKUP}\u202e`)}`]: [`There is no release named ${MARKUP}\\u202e`],
+};
+
+async function assertAccessible(page: Page): Promise<void> {
+  await page.evaluate(`if (!globalThis.axe) {${axe.source}}`);
+  const summary = "violations.map(({id, nodes}) => `${id}: ${nodes[0].html}`)";
+  assertEquals(
+    await page.evaluate(`axe.run({resultTypes: ["violations"], preload: false}).then(({violations}) => ${summary})`),
+    [],
+    page.url(),
+  );
+}
+
+browserTest("a team's dashboard", async (page, t) => {
+  await using plane = await startControlPlane();
+  await using dashboard = await teamDashboard(plane, { name: MARKUP });
+  const open = (path: string) => page.goto(dashboard.url + path);
+  // It starts before the buckets exist, and the page recovers by itself.
+  assertEquals((await open("/"))?.status(), 503);
+  const resources = await (await storeBadNight(plane, 360, MARKUP)).bucket(BUCKETS.resources);
+  await sees(page, "h1", "2 things need you now");
+
+  await t.step("shows each page on a phone, with markup as text and no buttons", async () => {
+    await page.setViewportSize({ width: 320, height: 700 });
+    for (const [path, texts] of Object.entries(PAGES)) {
+      await open(path);
+      await sees(page, "main", ...texts);
+      const found =
+        "[document.querySelectorAll('.injected, [href^=\"/actions\"]').length, document.documentElement.scrollWidth]";
+      assertEquals(await page.evaluate(found), [0, 320], path);
+    }
+    await page.setViewportSize({ width: 1_280, height: 800 });
+    assertEquals((await page.request.post(`${dashboard.url}/actions/release-pause/agent-2-4`)).status(), 404);
+  });
+
+  await t.step("passes axe's accessibility rules, light and dark", async () => {
+    for (const path of ["/runs?page=2", "/runs/os-north?phase=failed", "/devices?q=till-00001", "/"]) {
+      await open(path);
+      await assertAccessible(page);
+    }
+    await page.emulateMedia({ colorScheme: "dark" });
+    await assertAccessible(page);
+  });
+
+  await t.step("has a list of the same length behind each count", async () => {
+    for (const path of ["/", "/releases/agent-2-4", "/runs/os-north", "/deployments/timetable"]) {
+      await open(path);
+      await sees(page, ".shares, .counts", /\d/);
+      const links = await page.evaluate<string[][]>(
+        "[...document.querySelectorAll('.shares a, .counts a, .reasons b a')].map((a) => [a.href, a.textContent])",
+      );
+      for (const [href = "", text = ""] of links) {
+        const list = await (await page.request.get(href)).text();
+        const length = /–100 of (\d+)/.exec(list)?.[1] ?? list.split('<tr data-key="/devices/').length - 1;
+        assertEquals(String(length), /\d+/.exec(text)?.[0], href);
+      }
+    }
+  });
+
+  await t.step("copies a command by keyboard, and keeps the focus while the page changes", async () => {
+    await open("/");
+    for (const key of ["Tab", "Enter", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
+    await sees(page, "#spoken", "Copied");
+    assertEquals(await page.evaluate("navigator.clipboard.readText()"), "fleetctl release pause agent-2-4");
+    // No operator runs here, so this run stays unhandled.
+    const earlier = new EmbeddedStore(resources, { nowMs: () => Date.now() - 900_000 });
+    await earlier.create("TaskRun", { name: "unhandled", labels: {}, spec: runSpec() });
+    await sees(page, "#urgent", "fleet-operator is not running");
+    await sees(page, "#spoken", "3 things need you now");
+    assertMatch(await page.locator(":focus").getAttribute("aria-label") ?? "", /release pause/);
+  });
+
+  await t.step("keeps what is being typed, and warns of an absent operator and unreadable devices", async () => {
+    await open("/devices?q=till-0035");
+    await page.getByRole("searchbox").fill("site=station-1 2.3.1");
+    await new EmbeddedStore(resources).delete("Device", "till-00350");
+    await resources.put(resourceKey("Device", "till-00351"), new Uint8Array([1]));
+    await sees(page, "main", "8 of 358 devices", "1 unreadable device", "fleet-operator is not running");
+    await page.keyboard.press("Enter");
+    await sees(page, "#devices", "till-00325");
+  });
+
+  await t.step("says that it is old while NATS is frozen, and when the dashboard is gone", async () => {
+    await open("/");
+    await plane.server.pause();
+    await sees(page, "#outage", "lost contact with the fleet at").finally(() => plane.server.resume());
+    await plane.server.restart();
+    await sees(page, "header", "Live at");
+    assertEquals((await dashboard.child.stop()).code, 0);
+    await sees(page, "#offline", "Out of date since");
+    assert(await page.getByText("Live at").isHidden());
+  });
+
+  await t.step("leaves loopback only behind a proxy", async () => {
+    const file = `${plane.dir}/exposed.json`;
+    await Deno.writeTextFile(file, JSON.stringify({ nats: { servers: [plane.url] }, host: "0.0.0.0" }));
+    await assertRejects(() => loadDashboardConfig(file), Error, "unless behindProxy is true");
+    for (const behindProxy of [false, true]) {
+      await using other = await teamDashboard(plane, { behindProxy });
+      const response = await page.request.get(`${other.url}/style.css`, { headers: { host: "fleet.example" } });
+      assertEquals(response.status(), behindProxy ? 200 : 421);
+    }
+  });
+});
+
+browserTest("the dashboard answers while it reads 100,000 devices, and its pages stay small", async (page) => {
+  await using plane = await startControlPlane({ fleetSize: 100_000 });
+  await storeBadNight(plane, 100_000);
+  await using dashboard = await teamDashboard(plane);
+  const front = async () => await (await fetch(dashboard.url)).text();
+  const partial = await waitUntil(
+    "a part of the fleet",
+    async () => /Still reading the fleet: [1-9].*/s.exec(await front()),
+    60_000,
+  );
+  assertMatch(partial[0], /Checking the fleet.*agent-2-4/s);
+  page.setDefaultTimeout(240_000);
+  await page.goto(dashboard.url);
+  await sees(page, "main", "of 100,000 devices online", "2,778 of 2,778 devices fell silent");
+  assert((await front()).length < 50_000);
+  await page.goto(`${dashboard.url}/releases/agent-2-4?phase=targets&page=999`);
+  await page.getByRole("link", { name: "Next", exact: true }).click();
+  await sees(page, "#devices", "99,901–100,000 of 100,000", "till-99999");
+  assertEquals(await page.locator("#devices tbody tr").count(), 100);
+  await page.goto(`${dashboard.url}/devices?q=till-5432`);
+  await sees(page, "main", "10 of 100,000 devices");
+});
