@@ -81,6 +81,8 @@ async function serveOrHold(
     const unlessChanged = (error: unknown) => {
       if (error !== changed.signal.reason) throw error;
     };
+    monitor.isOnHold = hold !== "none";
+    monitor.bus = monitor.isOnHold ? bus : undefined;
     if (hold === "none") {
       await serve(bus, untilHeld(bus, () => changed.abort()), options, monitor, until).catch(unlessChanged);
       continue;

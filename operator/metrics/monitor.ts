@@ -22,6 +22,8 @@ export interface OperatorState extends FleetState {
 export class Monitor implements Monitored {
   /** Stands in for the operator while the store is being opened, so that NATS is not blamed for a Kubernetes outage. */
   bus: { readonly connected: boolean } | undefined;
+  /** Whether a restore keeps the operator in observe mode. */
+  isOnHold = false;
   #state: (() => OperatorState) | undefined;
 
   follow(state: () => OperatorState): Disposable {
@@ -32,6 +34,7 @@ export class Monitor implements Monitored {
   notReady(): string | null {
     const state = this.#state?.();
     if (!(state ?? this.bus)?.connected) return "waiting for NATS";
+    if (this.isOnHold) return "waiting for 'fleetctl nats resume'";
     return state?.current ? null : "reading the fleet";
   }
 

@@ -1,12 +1,14 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { randomBytes, randomInt } from "node:crypto";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { bytes } from "../../conformance/bus_world.ts";
+import { runSpec } from "../../fakes/task_samples.ts";
 import { type ControlPlane, freePort, startControlPlane } from "../../nats/control_plane.ts";
 import { eventually } from "../../nats/nats_cluster.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
@@ -93,7 +95,7 @@ async function startOperator(plane: ControlPlane) {
   const sink = (line: string) => void lines.push(line);
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
   const options = {
-    config,
+    config: { ...config, metrics: { port: 0 } },
     connect: () => plane.connect("operator"),
     observeOnHold: sink,
     log: createLogger({ sink }),
@@ -101,6 +103,10 @@ async function startOperator(plane: ControlPlane) {
   const running = runOperator(options, stop.signal);
   return {
     says: (text: string) => waitUntil(text, () => lines.some((line) => line.includes(text)), 60_000),
+    async get(path: string) {
+      const { port } = JSON.parse(lines.find((line) => line.includes("serving metrics")) ?? "");
+      return await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+    },
     async [Symbol.asyncDispose]() {
       stop.abort();
       await running;
@@ -132,14 +138,24 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   await plane.server.restart();
   await using started = await startOperator(plane);
   await eventually("the release", () => world.release("stable").then(() => true));
+  const earlier = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 3_600_000 });
+  const due = { schedule: { daily: { at: new Date().toISOString().slice(11, 16) } }, template: runSpec() };
+  await earlier.create("TaskSchedule", { name: "nightly", labels: {}, spec: due });
   for (const operator of [reconnecting, started]) {
+    await operator.says('"write":"createTaskRun"');
     for (const text of ["only observing", '"write":"putEntry"', '"write":"writeAttempt"']) await operator.says(text);
+    assertEquals(await operator.get("/readyz"), "waiting for 'fleetctl nats resume'\n");
+    assertStringIncludes(await operator.get("/metrics"), "nats_connected 1\n");
   }
   assertEquals([await world.told("d1"), device.executed], [{ entries: [], count: null }, []]);
 
+  await succeeds(`${asAdmin(plane)} schedule suspend nightly`);
   await succeeds(`${asAdmin(plane)} nats resume`);
+  await world.until("TaskSchedule", "nightly", ({ status }) => status !== undefined);
+  assertEquals(await succeeds(`${asAdmin(plane)} get tasks -o name`), "");
   await world.untilTold("d1", ["web 1"]);
   await world.untilRelease("stable", { current: 1 });
+  await waitUntil("readiness", async () => await started.get("/readyz") === "ok\n", 60_000);
 });
 
 Deno.test("a generated cluster passes the check, and takes over a single server's backup", async () => {
