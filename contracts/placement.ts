@@ -21,7 +21,8 @@ const selectedLabels = withRules(
 export const targetSelector: Decoder<TargetSelector> = described(
   "Selects among the devices of allowedGroups; {} selects them all.",
   object({
-    matchLabels: described("A device must have all of these labels.", optional(selectedLabels)),
+    // Nullable, so that an empty `matchLabels:` reaches the admission policy instead of being dropped.
+    matchLabels: described("A device must have all of these labels.", optional(selectedLabels), { nullable: true }),
     // Unless it is nullable, the API server drops an empty `matchExpressions:`, and the selector fails open.
     matchExpressions: described("Not supported: if present, even empty, no device matches.", optional(anything), {
       nullable: true,

@@ -30,7 +30,7 @@ spec:
   policyName: harmony-fleet-protection
   validationActions: [Deny]
 ---
-# A CRD's schema cannot check labels or annotations.
+# A CRD's schema cannot check labels or annotations, or tell null from absent.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -49,11 +49,15 @@ spec:
       expression: object.kind == 'Device'
     - name: hasId
       expression: "'device-id' in variables.labels"
+    - name: selector
+      expression: object.?spec.?targetSelector.or(object.?spec.?template.?targetSelector).orValue({})
   validations:
     - expression: "size(variables.labels) + (variables.isDevice && !variables.hasId ? 1 : 0) <= 64"
       message: "metadata.labels: must have at most 64 labels, including a device's device-id"
     - expression: "!variables.isDevice || !variables.hasId || variables.labels['device-id'] == object.metadata.name"
       message: "metadata.labels.device-id: must be the device's name"
+    - expression: "!has(variables.selector.matchLabels) || variables.selector.matchLabels != null"
+      message: "targetSelector.matchLabels: has no value; give it a label, or write {} to select all devices"
     # Client-side apply drops nulls, so `site:` with an unset template variable would select every device.
     # Only its annotation still shows them.
     - expression: >-

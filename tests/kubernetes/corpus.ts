@@ -137,7 +137,10 @@ export const BAD: readonly Changes[] = [
   ["AgentRelease", URL_PATH, ["oci://r/a", "oci://r:1", "oci://r/A:1", `oci://r/a:1@${DIGEST}`, "oci://u@r/a:1"]],
   ["TaskRun", "spec.systemUpgradeV1", [{ reboot: false }, null]],
   ["TaskRun", "spec.targetSelector.matchLabels", [{ "a b": "c" }, { [`${"a".repeat(254)}/b`]: "c" }]],
-  ["TaskRun", "spec.targetSelector.matchLabels", [{ site: null }]],
+  ["TaskRun", "spec.targetSelector.matchLabels", [{ site: null }, null]],
+  ["AgentRelease", "spec.targetSelector.matchLabels", [null]],
+  ["FleetDeployment", "spec.targetSelector.matchLabels", [null]],
+  ["TaskSchedule", "spec.template.targetSelector.matchLabels", [null]],
   ["FleetDeployment", `${APP}.name`, ["metrics"]],
   ["FleetDeployment", `${APP}.image`, ["nginx:1", "library/nginx:1", "r.example/a", "r.example:5000/a"]],
   ["FleetDeployment", `${APP}.networkMode`, ["host", "none"]],
@@ -157,7 +160,6 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   ["Device", "spec", [undefined]],
   // It treats null as absent.
   ["AgentRelease", "spec.paused", [null]],
-  ["TaskRun", "spec.targetSelector.matchLabels", [null]],
   // Beyond CEL's cost budget.
   ["FleetDeployment", `${APP}.ports`, [times(2, () => ({ containerPort: 80, hostPort: 80 }))]],
   ["FleetDeployment", `${APP}.secrets`, [[{ name: "a" }, { name: "a" }]]],

@@ -108,6 +108,7 @@ spec:
                           message: must not have a key prefix longer than 253 characters
                         - rule: self.all(key, type(self[key]) == string)
                           message: each label must have a value
+                      nullable: true
                       additionalProperties:
                         type: string
                         maxLength: 63

@@ -159,6 +159,17 @@ test("kubectl apply cannot widen a selector by dropping an empty value", async (
   );
 });
 
+test("server-side apply cannot widen a selector with an empty value either", async (server) => {
+  for (const name of ["new", "stored"]) {
+    const path = `${pathOf("AgentRelease")}/${name}${DRY_RUN}&fieldManager=gitops&force=true`;
+    for (const selector of [null, { matchLabels: null }, { matchLabels: { site: null } }]) {
+      const patch = { ...changed("AgentRelease", "spec.targetSelector", selector), metadata: { name } };
+      const { body } = await server.request("PATCH", path, patch, { "content-type": "application/apply-patch+yaml" });
+      assertStringIncludes(String(body.message), "targetSelector", `${name} ${JSON.stringify(selector)}`);
+    }
+  }
+});
+
 test("server-side apply reports a conflict instead of merging groups or selectors", async (server) => {
   const path = `${pathOf("AgentRelease")}/stored${DRY_RUN}&fieldManager=second`;
   for (const spec of [{ allowedGroups: ["lab"] }, { targetSelector: { matchLabels: { rack: "1" } } }]) {
