@@ -25,6 +25,12 @@ export function positionKey(kind: ResourceKind): string {
   return LEDGER_PREFIX + kind.toLowerCase();
 }
 
+/**
+ * The key of the device that was written last, with its name in place of the UID. Restoring etcd takes that write back,
+ * which still shows after etcd has compacted its history.
+ */
+export const WITNESS_KEY = `${LEDGER_PREFIX}witness`;
+
 /** Something existed at a version. A collection's `uid` joins those of its namespace and its CRD. */
 export interface Sighting {
   readonly uid: string;
@@ -58,6 +64,8 @@ export class DeletionLedger {
   readonly #unlisted = new Map<string, Sighting & { readonly revision: number } | null>();
   #position: Sighting | undefined;
   #collectionUid = "";
+  #newestDevice: Sighting | undefined;
+  #witnessHolds: Promise<boolean> | undefined;
 
   constructor(client: KubeClient, kind: ResourceKind, { bucket, readOnly }: LedgerOptions, signal: AbortSignal) {
     this.#client = client;
@@ -107,7 +115,7 @@ export class DeletionLedger {
       }
     }
     this.#unlisted.clear();
-    await this.recordPosition(listVersion);
+    await this.#recordPosition(listVersion);
     return deleted;
   }
 
@@ -117,11 +125,25 @@ export class DeletionLedger {
     await this.#writer?.delete(this.#prefix + name);
   }
 
-  async recordPosition(version: string): Promise<void> {
+  /** Call it for every listed or changed object. */
+  noteVersion({ metadata: { name, resourceVersion } }: KubeObject): void {
+    const version = Number(resourceVersion);
+    if (this.#kind === "Device" && version > (this.#newestDevice?.version ?? 0)) {
+      this.#newestDevice = { uid: name, version };
+    }
+  }
+
+  /** A list does not replace the witness, because the lists of the other kinds still need the old one. */
+  async recordBookmark(version: string): Promise<void> {
+    await this.#recordPosition(version);
+    if (this.#newestDevice !== undefined) await this.#writer?.put(WITNESS_KEY, encode(this.#newestDevice));
+  }
+
+  async #recordPosition(version: string): Promise<void> {
     await this.#writer?.put(positionKey(this.#kind), encode({ uid: this.#collectionUid, version: Number(version) }));
   }
 
-  /** Detects a restored etcd that has caught up with the old revision, until it compacts that revision. */
+  /** Detects a restored etcd that has caught up with the old revision. */
   async #mayHaveExisted(name: string, { uid, version }: Sighting): Promise<boolean> {
     try {
       const { items } = await this.#client.request<KubePage>({
@@ -132,8 +154,23 @@ export class DeletionLedger {
       });
       return items[0]?.metadata.uid === uid;
     } catch (error) {
-      if (isFleetError(error, "E_STORE_EXPIRED")) return true;
+      if (isFleetError(error, "E_STORE_EXPIRED")) return await (this.#witnessHolds ??= this.#checkWitness());
       throw error;
+    }
+  }
+
+  /** False if the witness has gone back to an older version, or has vanished without a recorded deletion. */
+  async #checkWitness(): Promise<boolean> {
+    const entry = await this.#bucket.get(WITNESS_KEY);
+    if (entry === null) return true;
+    const { uid: name, version } = decode(entry);
+    const path = `${collectionPath(this.#client.namespace, "Device")}/${name}`;
+    try {
+      const { metadata } = await this.#client.request({ what: `read device/${name}`, path, signal: this.#signal });
+      return Number(metadata.resourceVersion) >= version;
+    } catch (error) {
+      if (!isFleetError(error, "E_STORE_NOT_FOUND")) throw error;
+      return await this.#bucket.get(LEDGER_PREFIX + keyPrefix("Device") + name) === null;
     }
   }
 

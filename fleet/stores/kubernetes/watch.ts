@@ -71,7 +71,10 @@ async function* listAndWatch<K extends ResourceKind>(
   for await (const { items, metadata } of client.pages(what, path, signal)) {
     version = metadata.resourceVersion;
     await Promise.all(items.map((object) => ledger?.recordPresent(object)));
-    for (const object of items) yield changeOf(kind, object);
+    for (const object of items) {
+      ledger?.noteVersion(object);
+      yield changeOf(kind, object);
+    }
   }
   for (const name of await ledger?.judgeAbsent(version) ?? []) yield { kind: "delete", name };
   yield { kind: "current" };
@@ -79,12 +82,13 @@ async function* listAndWatch<K extends ResourceKind>(
     const { name, resourceVersion } = object.metadata;
     if (type === "BOOKMARK") {
       // The next bookmark makes up for a failure, so an outage of NATS costs no new list.
-      await ledger?.recordPosition(resourceVersion).catch(() => {});
+      await ledger?.recordBookmark(resourceVersion).catch(() => {});
     } else if (type === "DELETED") {
       await ledger?.recordDeleted(name);
       yield { kind: "delete", name };
     } else {
       if (type === "ADDED") await ledger?.recordPresent(object);
+      ledger?.noteVersion(object);
       yield changeOf(kind, object);
     }
   }
