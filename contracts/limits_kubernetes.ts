@@ -33,6 +33,8 @@ export const KUBE_RETRY_MAX_MS = 30 * SECOND_MS;
  */
 export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
 
+/** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
+export const ACTIVE_STORE_POLL_MS = 2 * SECOND_MS;
 /** Maximum size of a file that `fleetctl import` reads, in bytes: 100,000 devices of 4 KiB, twice the usual size. */
 export const IMPORT_MAX_BYTES = 400 * MIB;
 /** Devices that `fleetctl import` writes at once. An API server lets a person have about 50 requests in flight. */

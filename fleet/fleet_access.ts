@@ -79,8 +79,12 @@ export type DeploymentScope = { readonly deploymentId: string } | { readonly dev
 /** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
 export interface FleetAccess {
   readonly store: ResourceStore;
-  /** Whether this is the embedded store of a fleet whose operator uses Kubernetes. */
+  /** The store that the operators used when this connection was opened, if one is on record. */
+  readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
+  /** Whether that is not {@link store}. */
   readonly isStoreUnused?: boolean;
+  /** Hands the fleet over to the operators of {@link store}. */
+  activateStore(): Promise<void>;
   /** Whether this client sends its own login unencrypted. */
   readonly loginInClear: boolean;
   /** The broker's time in ms since the epoch, or the local time if the broker does not report one. */

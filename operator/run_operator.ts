@@ -7,6 +7,8 @@ import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/operator_info.ts";
+import { ACTIVE_STORE_POLL_MS } from "../contracts/limits.ts";
+import { claimStore, readActiveStore, type StoreId, storeName } from "../fleet/stores/active_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { openStore } from "../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../fleet/stores/port.ts";
@@ -65,7 +67,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
   }
 }
 
-/** Starts over whenever a restore puts the operator on hold, or the hold ends. */
+/** Starts over whenever a restore puts the operator on hold, the hold ends, or the fleet moves to another store. */
 async function serveOrHold(
   bus: Bus & BusAdmin,
   options: RunOptions,
@@ -84,7 +86,7 @@ async function serveOrHold(
     monitor.isOnHold = hold !== "none";
     monitor.bus = monitor.isOnHold ? bus : undefined;
     if (hold === "none") {
-      await serve(bus, untilHeld(bus, () => changed.abort()), options, monitor, until).catch(unlessChanged);
+      await serveOrStandBy(bus, untilHeld(bus, () => changed.abort()), options, monitor, until).catch(unlessChanged);
       continue;
     }
     log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
@@ -99,6 +101,54 @@ async function serveOrHold(
   }
 }
 
+/** Serves only if the operator's store is the active one. Returns when that changes. */
+async function serveOrStandBy(
+  bus: Bus,
+  admin: BusAdmin,
+  options: RunOptions,
+  monitor: Monitor,
+  signal: AbortSignal,
+): Promise<void> {
+  const { cluster, config: { fleetSize, replicas }, log } = options;
+  const own: StoreId = { namespace: cluster?.namespace };
+  const active = await untilDone(
+    "create the buckets",
+    async () => {
+      await admin.ensureBuckets(BUCKET_SPECS, fleetSize, replicas);
+      return await claimStore(bus, own);
+    },
+    log,
+    signal,
+  );
+  const ended = new AbortController();
+  const until = AbortSignal.any([signal, ended.signal]);
+  const moved = untilMoved(bus, active, until).finally(() => ended.abort());
+  try {
+    if (active.namespace === own.namespace) return await serve(bus, admin, options, monitor, until);
+    monitor.bus = bus;
+    monitor.standby = `standing by: the fleet is in ${storeName(active)}`;
+    log.warn(`${monitor.standby}; stop this operator, or move the fleet with 'fleetctl export' and 'import'`);
+    await moved;
+  } catch (error) {
+    if (error !== ended.signal.reason) throw error;
+  } finally {
+    monitor.standby = undefined;
+    ended.abort();
+  }
+}
+
+/** Also returns when the signal aborts, or NATS has lost a namespace's claim. */
+async function untilMoved(bus: Bus, from: StoreId, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    try {
+      await systemClock.sleep(ACTIVE_STORE_POLL_MS, signal);
+      if (bus.connected && (await readActiveStore(bus))?.namespace !== from.namespace) return;
+    } catch (error) {
+      if (!signal.aborted && !isFleetError(error)) throw error;
+    }
+  }
+}
+
 async function serve(
   bus: Bus,
   admin: BusAdmin,
@@ -109,8 +159,6 @@ async function serve(
   const { config: { bounds, fleetSize, groups, replicas }, log, observe } = options;
   const buckets = { specs: BUCKET_SPECS, fleetSize, replicas };
   if (observe === undefined) {
-    const ensure = () => admin.ensureBuckets(buckets.specs, fleetSize, replicas);
-    await untilDone("create the buckets", ensure, log, signal);
     await recordVersion(bus).catch((error) => log.warn("cannot record the version", { error: errorText(error) }));
   }
   monitor.bus = bus;

@@ -19,7 +19,8 @@ import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
-import { isOnKubernetes, openStore } from "../stores/open_store.ts";
+import { activateStore, readActiveStore } from "../stores/active_store.ts";
+import { openStore } from "../stores/open_store.ts";
 import type { OnMalformed, ResourceStore } from "../stores/port.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -50,12 +51,13 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const skewMs = await bus.clockSkewMs() ?? 0;
   const nowMs = () => Date.now() - skewMs;
   const { cluster, onMalformed = () => {}, timeoutMs } = options;
+  const activeStore = await readActiveStore(bus);
   const contact = new ClusterContact();
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
   const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
   const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core));
-  if (cluster !== undefined) return { ...fleet, onConnection: contact.listen };
-  return { ...fleet, isStoreUnused: await isOnKubernetes(bus) };
+  const isStoreUnused = (activeStore ?? store).namespace !== store.namespace;
+  return { ...fleet, activeStore, isStoreUnused, ...(cluster && { onConnection: contact.listen }) };
 }
 
 /** Tells listeners when a watch loses the API server, and when it is back. */
@@ -82,6 +84,7 @@ export function busFleet(bus: Bus, store: ResourceStore, brokerNowMs: () => numb
   };
   return {
     store,
+    activateStore: () => activateStore(bus, store),
     loginInClear: bus.loginInClear,
     nowMs: brokerNowMs,
     operatorInfo: async () => {

@@ -10,6 +10,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { releaseTarget } from "../releases/attempt.ts";
 import { FAILING_STATES, failureOf, type TargetState, targetState } from "../releases/release_counts.ts";
 import { type Outcome, Outcomes } from "./outcomes.ts";
@@ -65,7 +66,8 @@ export class RolloutSnapshot {
 
   /** @param continued The rollout's stored record, if it has one */
   record(continued?: RolloutHistoryRecord): RolloutHistoryRecord {
-    const { metadata: { creationTimestamp, generation, name, uid }, spec: { revision, version } } = this.release;
+    const { metadata: { creationTimestamp, name }, spec: { revision, version } } = this.release;
+    const { generation, uid } = resourceIdentity(this.release.metadata);
     const startMs = Math.max(Date.parse(creationTimestamp), generation === 1 ? 0 : this.#startMs);
     const startedAt = continued?.startedAt ?? new Date(startMs).toISOString();
     return defined({
@@ -95,7 +97,8 @@ export function rolloutOf(
   { metadata, spec }: AgentRelease,
   records: readonly RolloutHistoryRecord[],
 ): RolloutHistoryRecord | undefined {
-  const [latest] = records.filter(({ generation, uid }) => uid === metadata.uid && generation <= metadata.generation)
+  const own = resourceIdentity(metadata);
+  const [latest] = records.filter(({ generation, uid }) => uid === own.uid && generation <= own.generation)
     .sort((a, b) => b.generation - a.generation);
   return latest?.version === spec.version && latest.revision === spec.revision ? latest : undefined;
 }
@@ -119,13 +122,12 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: Rol
     else if (!isBehind(snapshot.counts, known)) records[records.indexOf(known)] = snapshot.record(known);
   }
   const present = release && rolloutOf(release, records);
+  const own = release && resourceIdentity(release.metadata);
   // Another operator has seen a newer spec, and so knows better what has ended.
-  if (
-    records.some(({ generation, uid }) => uid === release?.metadata.uid && generation > release.metadata.generation)
-  ) return records;
+  if (records.some(({ generation, uid }) => uid === own?.uid && generation > own.generation)) return records;
   return records.map((record) => {
     const { end, ...open } = record;
-    const exists = release?.metadata.uid === record.uid;
+    const exists = own?.uid === record.uid;
     if (record === present && hasTargets) return open;
     const reason = record === present ? "Replaced" : exists ? "Changed" : "Deleted";
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };

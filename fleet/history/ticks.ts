@@ -26,6 +26,8 @@ export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | u
 /** Newest first. */
 export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
   const byName = new Map(runs.map((run) => [run.name, run]));
-  return ticks.map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
+  // A moved schedule has a new UID, under which its latest ticks are recorded again.
+  const distinct = new Map(ticks.map((tick) => [[tick.name, tick.dueAt, tick.manual, tick.run].join(), tick]));
+  return [...distinct.values()].map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
     .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));
 }

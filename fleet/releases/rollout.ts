@@ -250,8 +250,9 @@ function unheld({ hold: _hold, brakedAfter: _brakedAfter, ...record }: RolloutRe
  * device picks it up, and it is written again later, the device recognizes it and does not run it twice.
  */
 export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
+  const { generation, uid } = resourceIdentity(metadata);
   const hex = sha256Hex(
-    [resourceIdentity(metadata).uid, metadata.generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
+    [uid, generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
   );
   return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`;
 }

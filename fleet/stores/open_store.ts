@@ -1,7 +1,6 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "./embedded.ts";
-import { LEDGER_KINDS, positionKey } from "./kubernetes/deletion_ledger.ts";
 import type { ClusterAccess } from "./kubernetes/kubeconfig.ts";
 import { KubernetesStore, type KubernetesStoreOptions } from "./kubernetes/store.ts";
 import type { ResourceStore } from "./port.ts";
@@ -30,15 +29,5 @@ export async function openStore(config: StoreConfig): Promise<ResourceStore> {
     };
     return new KubernetesStore(cluster, { onMalformed: options.onMalformed, ...identity, ...clusterOptions });
   }
-  const bucket = await bus.bucket(BUCKETS.resources);
-  if (role === "operator" && await isOnKubernetes(bus)) {
-    // The fleet has moved back. What is deleted in the cluster from now on says nothing about it.
-    for (const kind of LEDGER_KINDS.toReversed()) await bucket.delete(positionKey(kind));
-  }
-  return new EmbeddedStore(bucket, options);
-}
-
-/** Whether the fleet's operator last ran on the Kubernetes store, which leaves the embedded one outdated. */
-export async function isOnKubernetes(bus: Pick<Bus, "bucket">): Promise<boolean> {
-  return await (await bus.bucket(BUCKETS.resources)).get(positionKey("Device")) !== null;
+  return new EmbeddedStore(await bus.bucket(BUCKETS.resources), options);
 }

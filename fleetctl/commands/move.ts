@@ -12,6 +12,7 @@ import { isTerminalRun } from "../../contracts/task_run.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { storeName } from "../../fleet/stores/active_store.ts";
 import type { ResourceInput, ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
@@ -29,8 +30,8 @@ Examples:
   fleetctl import -f fleet.json --namespace harmony-fleet  into Kubernetes
   fleetctl import -f fleet.json --prune                    back into the embedded store
 
-To move a fleet, stop its operators, export, import, and start them on the new store. No container
-restarts, and no device is upgraded again. Tasks are not moved. An import can be repeated.`;
+To move a fleet, stop its operators, export, and import. The import hands the fleet over to the new
+store's operators. No container restarts, and no device is upgraded again. Tasks are not moved.`;
 
 export function addExport(root: Command, runner: CommandRunner): void {
   root.command("export").description("print the fleet's resources, to move them to another store")
@@ -46,7 +47,7 @@ interface ImportOptions {
 export function addImport(root: Command, runner: CommandRunner): void {
   root.command("import").description("store the resources of an export")
     .requiredOption("-f, --file <file>", "output of 'fleetctl export', or - for standard input")
-    .option("--prune", "delete the resources that are not in the file, except tasks")
+    .option("--prune", "delete the resources that are not in the file, and unfinished tasks from before a move")
     .option("--dry-run", "show what would be imported and deleted, but change nothing")
     .addHelpText("after", HELP)
     .action(async ({ file, ...options }: ImportOptions & { file: string }) => {
@@ -60,12 +61,15 @@ async function exportCommand(_: object, { fleet: { store }, terminal }: CommandC
   await withProgress(terminal, "reading the fleet", async () => {
     for (const kind of MOVED_KINDS) lines.push(await exportedLines(store, kind, signal));
   });
-  for (const { metadata, status } of await store.list("TaskRun")) {
-    if (status !== undefined && isTerminalRun(status.phase)) continue;
+  for (const { metadata } of await unfinishedRuns(store)) {
     await note(terminal, `warning: ${qualifiedName("TaskRun", metadata.name)} has not ended; a move cancels it`);
   }
   await terminal.out(`{"apiVersion":"v1","kind":"List","items":[\n${lines.flat().join(",\n")}\n]}\n`);
   return EXIT.ok;
+}
+
+async function unfinishedRuns(store: ResourceStore) {
+  return (await store.list("TaskRun")).filter(({ status }) => status === undefined || !isTerminalRun(status.phase));
 }
 
 /** Unlike a list, fails on a malformed resource: an incomplete export would pass for the whole fleet. */
@@ -84,10 +88,13 @@ async function importCommand(
   { dryRun, items, prune }: ImportOptions & { readonly items: readonly MovedResource[] },
   context: CommandContext,
 ): Promise<ExitCode> {
-  const { fleet: { store }, terminal } = context;
+  const { fleet, fleet: { store }, terminal } = context;
+  const isMove = fleet.activeStore?.namespace !== store.namespace;
+  // A run that was left behind by an earlier move would carry on, and reboot devices.
+  const runs = isMove ? await unfinishedRuns(store) : [];
   const would = dryRun ? "would be " : "";
   const wanted = new Set(items.map(({ kind, name }) => qualifiedName(kind, name)));
-  const extra = (await readFleet(MOVED_KINDS, context))
+  const extra = [...await readFleet(MOVED_KINDS, context), ...runs]
     .map(({ kind, metadata: { name } }) => ({ kind, name, label: qualifiedName(kind, name) }))
     .filter(({ label }) => !wanted.has(label));
   // They are usually left over from an earlier move, and were deleted in the other store since.
@@ -104,6 +111,11 @@ async function importCommand(
     const some = items.filter((item) => item.kind === kind);
     if (!dryRun) await importKind(kind, some, context);
     await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
+  }
+  if (isMove) {
+    // Last, so that no operator acts on half a fleet.
+    if (!dryRun) await fleet.activateStore();
+    await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
   }
   return EXIT.ok;
 }

@@ -11,6 +11,7 @@ import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/lim
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { recordingStore } from "../../fleet/history/release_changes.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { storeName } from "../../fleet/stores/active_store.ts";
 import type { OnMalformed } from "../../fleet/stores/port.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -25,8 +26,6 @@ import {
 } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
-
-const UNUSED_STORE = "warning: the operator uses Kubernetes and ignores this store; pass --kubeconfig or --namespace";
 
 /** Everything outside the process that `fleetctl` touches. */
 export interface FleetctlWorld {
@@ -126,7 +125,11 @@ export class CommandRunner {
     const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
     try {
       if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
-      if (fleet.isStoreUnused) await note(terminal, UNUSED_STORE);
+      const { activeStore = fleet.store } = fleet;
+      if (fleet.isStoreUnused) {
+        const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store)}`;
+        await note(terminal, `warning: ${problem}; --namespace selects the store`);
+      }
       const warn = (name: string, problem: string) =>
         note(terminal, `warning: the history of release/${name} will not name you as the author: ${problem}`);
       const store = recordingStore(fleet, this.#author(settings), warn);

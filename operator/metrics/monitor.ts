@@ -24,6 +24,8 @@ export class Monitor implements Monitored {
   bus: { readonly connected: boolean } | undefined;
   /** Whether a restore keeps the operator in observe mode. */
   isOnHold = false;
+  /** Why the operator is idle, if another store is active. */
+  standby: string | undefined;
   #state: (() => OperatorState) | undefined;
 
   follow(state: () => OperatorState): Disposable {
@@ -35,7 +37,7 @@ export class Monitor implements Monitored {
     const state = this.#state?.();
     if (!(state ?? this.bus)?.connected) return "waiting for NATS";
     if (this.isOnHold) return "waiting for 'fleetctl nats resume'";
-    return state?.current ? null : "reading the fleet";
+    return state?.current ? null : this.standby ?? "reading the fleet";
   }
 
   scrape(): string {

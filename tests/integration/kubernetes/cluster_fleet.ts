@@ -5,6 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { claimStore } from "../../../fleet/stores/active_store.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../../fleet/stores/kubernetes/store.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
@@ -12,7 +13,10 @@ import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { createLogger } from "../../../lib/log.ts";
+import { loadConfig } from "../../../operator/config.ts";
 import type { OperatorOptions } from "../../../operator/operator.ts";
+import { runOperator } from "../../../operator/run_operator.ts";
 import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
 import type { ApiServer, KubectlOptions } from "../../kubernetes/api_server.ts";
 import { adminLogin, operatorLogin } from "../../kubernetes/fleet_namespace.ts";
@@ -98,9 +102,35 @@ export async function clusterFleet(server: ApiServer) {
         clusterOptions: { retryMaxMs: 500, onWatchState: (_, error) => error && failures.push(error.message) },
       });
       stores.defer(() => store.close?.());
+      assertEquals((await claimStore(world.bus, store)).namespace, store.namespace);
       const stop = await world.operator({ store, bounds: BOUNDS, ...changes });
       await waitUntil("the operator's caches", () => world.operators.at(-1)?.state.current, WAIT_MS);
       return stop;
+    },
+
+    /** Runs an operator as its program does, with probes and metrics. */
+    async program(where: "cluster" | "embedded") {
+      const file = `${server.directory}/${namespace}-operator.json`;
+      await Deno.writeTextFile(file, JSON.stringify({ nats: { servers: [nats.url] }, metrics: { port: 0 } }));
+      const config = await loadConfig(file);
+      const lines: string[] = [];
+      const stop = new AbortController();
+      const running = runOperator({
+        config: { ...config, bounds: { ...config.bounds, ...BOUNDS, statusWriteIntervalMs: 20 } },
+        cluster: where === "cluster" ? account.access : undefined,
+        connect,
+        log: createLogger({ sink: (line) => lines.push(line) }),
+      }, stop.signal);
+      const port = await waitUntil("the port", () => /serving metrics.*?port\D+(\d+)/.exec(lines.join())?.[1]);
+      const get = async (path: string) => await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+      return {
+        answers: (path: string, text: RegExp) =>
+          waitUntil(`${text}`, async () => text.test(await get(path)), WAIT_MS, 100),
+        async [Symbol.asyncDispose]() {
+          stop.abort();
+          await running;
+        },
+      };
     },
 
     async kubectl(line: string, input?: object): Promise<string> {

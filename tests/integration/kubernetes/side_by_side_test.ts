@@ -1,7 +1,9 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { BRAKE_FAILURES_MIN } from "../../../contracts/limits.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
@@ -197,7 +199,11 @@ test("fleetctl's commands work on a cluster, and keep what other tools have writ
   );
   const stranger = await server.writeKubeconfig(namespace, { token: "unknown" });
   assertEquals((await fleet.tryFleetctl(`--kubeconfig ${stranger} get devices`)).code, EXIT.refused);
-  assertStringIncludes((await fleet.tryFleetctl("get devices")).err, "the operator uses Kubernetes");
+  assertStringIncludes(
+    (await fleet.tryFleetctl("get devices")).err,
+    `the fleet is in the Kubernetes namespace ${namespace}`,
+  );
+  assertStringIncludes(stray.err, "this command uses the Kubernetes namespace default");
 });
 
 test("a schedule applied with kubectl starts a run, which outlives it", async (server) => {
@@ -211,8 +217,14 @@ test("a schedule applied with kubectl starts a run, which outlives it", async (s
   await fleet.world.until("TaskSchedule", "weekly", ({ status }) => status !== undefined);
   await fleet.fleetctl("$K schedule run-now weekly --yes");
   await fleet.world.until("TaskSchedule", "weekly", ({ status }) => status?.lastRun?.phase === "Complete", WAIT_MS);
+  const ticks = () => fleet.fleetctl("$K schedule history weekly");
+  await waitUntil("the tick's record", async () => (await ticks()).includes("1/1"), WAIT_MS, 200);
   await fleet.fleetctl("import -f -", await fleet.fleetctl("$K export"));
   assertStringIncludes(await fleet.fleetctl("get schedule weekly -o json"), '"lastRequest"');
+  await fleet.operator("embedded");
+  const access = busFleet(fleet.world.bus, fleet.store, Date.now);
+  await waitUntil("the moved tick", async () => (await access.ticks("weekly")).found.length === 2, WAIT_MS);
+  assertEquals((await ticks()).match(/run-now/g)?.length, 1);
   await fleet.fleetctl("$K delete schedule weekly");
   assertEquals([(await fleet.store.list("TaskRun")).length, tasks.written.length], [1, 1]);
 });
@@ -270,11 +282,53 @@ test("a fleet moves into a cluster and back without a restart or a second upgrad
   await fleet.settled();
   await stop();
 
-  await fleetctl("import --prune -f -", await fleetctl("$K export"));
+  assertStringIncludes(await fleetctl("import --prune -f -", await fleetctl("$K export")), "taskrun/upgrade deleted");
   await fleet.operator("embedded");
   await fleetctl("apply -f -", manifest("FleetDeployment", "new", WORKLOAD));
   await runs("new 1", "web 4");
   assertEquals(workloads.history, ["-old", "~web", "~web", "+new"]);
   assertEquals(device.executed.map(({ targetVersion }) => targetVersion), ["1.1.0", "1.2.0"]);
   assert(!(await fleet.tryFleetctl("get devices")).err.includes("Kubernetes"));
+});
+
+test("only the active store's operator works, and held releases keep their holds and history in a move", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { fleetctl, world } = fleet;
+  const embedded = await openStore({ bus: world.bus });
+  await using old = await fleet.program("embedded");
+  const join = async (name: string, group: string, labels = {}) => {
+    await embedded.create("Device", { name, labels, spec: { groups: [group] } });
+    return world.device(name, { heartbeatMs: 1_000, outcome: () => name === "d1" ? "complete" : "rolled-back" });
+  };
+  const devices = [await join("c1", "canary", { canary: "true" }), await join("d1", "canary")];
+  for (let index = 0; index <= BRAKE_FAILURES_MIN; index++) devices.push(await join(`b${index}`, "brake"));
+  for (const name of ["brake", "canary"]) {
+    const spec = { ...RELEASE, allowedGroups: [name], maxInFlight: 1, paused: true };
+    await fleetctl("apply -f -", manifest("AgentRelease", name, spec));
+    await fleetctl(`release resume ${name}`);
+  }
+  const holds = async (store = embedded) =>
+    (await store.list("AgentRelease")).map(({ status }) => status?.rollout?.hold);
+  const reasons = async () => (await holds()).map((hold) => hold?.reason).join();
+  await waitUntil("both holds", async () => await reasons() === "BrakeApplied,CanaryFailed", WAIT_MS);
+  const history = async () => (await busFleet(world.bus, embedded, Date.now).rollouts("canary")).found;
+  await waitUntil("the history", async () => (await history())[0]?.rolledBack === 1, WAIT_MS);
+  const before = await holds();
+
+  await using moved = await fleet.program("cluster");
+  await moved.answers("/readyz", /standing by: the fleet is in the embedded store/);
+  assertEquals(await fleet.store.list("Device"), []);
+  await fleetctl("$K import -f -", await fleetctl("export"));
+  await old.answers("/readyz", /standing by: the fleet is in the Kubernetes namespace/);
+  await moved.answers("/metrics", /release_held.*"brake".* 1\n/);
+  const { out } = await fleet.tryFleetctl("$K status");
+  for (const hold of before) assertStringIncludes(out.replaceAll(/\s+/g, " "), String(hold?.message));
+  assertEquals(await holds(fleet.store), before);
+
+  await fleetctl("$K release proceed canary --yes");
+  await waitUntil("the rollout", async () => (await history()).some(({ current }) => current === 1), WAIT_MS);
+  assertEquals((await history()).map(({ end }) => end), [undefined]);
+  assertStringIncludes(await fleetctl("$K release history canary"), "acknowledgedHold");
+  assertEquals(devices.flatMap(({ executed }) => executed).length, 2 + BRAKE_FAILURES_MIN);
+  assertEquals((await holds(fleet.store))[0], before[0]);
 });
