@@ -18,6 +18,8 @@ UNITS=/etc/systemd/system
 AGENT_LINK=/usr/local/bin/fleet-agent
 UPDATER_LINK=/usr/local/sbin/fleet-updater
 DENO=$LIBRARY/deno
+# The Debian package, which replaces the updater at boot.
+PACKAGE=harmony-fleet-updater
 ACCOUNT=fleet-agent
 PROGRAMS='fleet-agent fleet-updater'
 TEMP=.harmony-install
@@ -295,7 +297,7 @@ take_lock() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   has flock || return 0
   exec 9>"$root/run/harmony-fleet-setup.lock"
-  flock -n 9 || die 'another install.sh is already running'
+  flock -n 9 || die 'another install.sh is already running, or a packaged updater is on trial'
 }
 
 # Runs a slow command and prints progress every two seconds. The ticker exits even if this script is killed.
@@ -646,6 +648,7 @@ require_idle() {
 install() {
   check_systemd
   open_release
+  check_package
   choose_form
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
     usage_error 'this device has no configuration yet: --device-id and --nats-server are required'
@@ -663,6 +666,8 @@ install() {
   put_account "$ACCOUNT" "$STATE/home" 'Harmony Fleet agent'
   try_agents
   put_directories
+  # A takeover that could not finish must not overwrite this release at the next boot.
+  remove "$STATE/updater/package/passed"
   put_programs
   put_configuration
   put_units
@@ -672,6 +677,16 @@ install() {
   put_agent
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
   if may_start; then wait_for_agent; fi
+}
+
+has_package() { [ -f "$root/usr/lib/$PACKAGE/VERSION" ]; }
+debian_version() { printf '%s\n' "$1" | sed 's/.*fleet-updater-v//; s/+.*//; s/-/~/'; }
+
+# The release that set up a device must not silently undo the fixes that apt has brought since.
+check_package() {
+  has_package && has dpkg && [ -f "$(installed_updater)" ] || return 0
+  dpkg --compare-versions "$(debian_version "$version")" ge "$(debian_version "$(installed_updater)")" ||
+    die "refused: $version is older than the device's updater; use a newer release, or first run apt-get remove $PACKAGE"
 }
 
 # Sets agent_path to the binary that the link will select; agent_new says whether it is this release's.
@@ -1031,6 +1046,7 @@ put_updater() {
     undo=:
     [ -z "$settings" ] || undo=revert_settings
     unmark updater
+    rm -f -- "$root/run/harmony-fleet/package-problem" "$root$STATE/updater/package/tries"
     say "+ fleet-updater $version is running"
     return 0
   fi
@@ -1191,6 +1207,7 @@ not_ready() {
 # ---- Uninstall ----
 
 uninstall() {
+  ! has_package || die "refused: the updater comes from a package; first run apt-get remove $PACKAGE"
   make_work
   deno_now=''
   ask_condition "$(installed_updater)"
@@ -1207,6 +1224,7 @@ uninstall() {
   remove /usr/lib/sysusers.d/harmony-fleet.conf
   remove /usr/lib/tmpfiles.d/harmony-fleet.conf
   for uninstall_mark in updater agent reload; do [ "$dry" = yes ] || unmark "$uninstall_mark"; done
+  remove "$STATE/updater/package"
   # Remove the updater last, so that a rerun after a kill can still query it.
   remove "$UPDATER_LINK"
   remove "$LIBRARY"

@@ -27,6 +27,7 @@ Makes a release folder: programs, SHA256SUMS, an OCI layout, systemd units and i
   --format LIST    build types; default: ${FORMS.join(",")}
   --out DIR        the release folder, replaced whole; default: dist/release
   --runtime FILE   a deno to put into the release for script builds; may be repeated, once per architecture
+  --deb            also pack the updater, and each --runtime, as Debian packages in deb/; needs dpkg-deb
   --deno PATH      the deno that runs script builds; default: ${DEVICE_DENO_PATH}, where install.sh puts it
   --prelude FILE   JavaScript that runs before every program: for labs
 
@@ -48,6 +49,7 @@ export interface BuildRequest {
   readonly runtimePaths: readonly string[];
   readonly scriptDenoPath: string;
   readonly preludePath?: string;
+  readonly deb?: boolean;
 }
 
 function listOf<T extends string>(text: string, known: readonly T[], option: string): T[] {
@@ -80,11 +82,14 @@ export function parseBuildArgs(
         runtime: { type: "string", multiple: true, default: [] },
         deno: { type: "string", default: DEVICE_DENO_PATH },
         prelude: { type: "string" },
+        deb: { type: "boolean" },
       },
     });
     const unknown = positionals.find((name) => !isProgramName(name));
     if (unknown !== undefined) return `unknown program "${unknown}"`;
     const programs = positionals.filter(isProgramName);
+    if (values.deb && programs.length > 0 && !programs.includes("fleet-updater")) return "--deb needs fleet-updater";
+    if (values.deb && values.deno !== DEVICE_DENO_PATH) return "--deb cannot be combined with --deno";
     return {
       programs: programs.length > 0 ? programs : Object.keys(PROGRAMS).filter(isProgramName),
       version: versionText(values.version, "--version"),
@@ -93,6 +98,7 @@ export function parseBuildArgs(
       outDir: resolve(values.out),
       runtimePaths: values.runtime.map((path) => resolve(path)),
       scriptDenoPath: resolve(values.deno),
+      ...values.deb && { deb: true },
       ...(values.prelude === undefined ? {} : { preludePath: resolve(values.prelude) }),
     };
   } catch (error) {

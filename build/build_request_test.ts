@@ -43,5 +43,7 @@ Deno.test("parseBuildArgs() says what is wrong", () => {
   assertStringIncludes(wrong("--format", "tar"), '"tar" is not one of compiled, script');
   assertStringIncludes(wrong("--arch", "x86_64,armv7"), '"armv7" is not one of x86_64, aarch64');
   assertStringIncludes(wrong("--version", "v1"), "--version");
+  assertStringIncludes(wrong("--deb", "fleetctl"), "--deb needs fleet-updater");
+  assertStringIncludes(wrong("--deb", "--deno=/d"), "cannot be combined");
   assertStringIncludes(wrong("--colour"), "--colour");
 });

@@ -12,6 +12,7 @@ import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
+import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
 import type { ProgramName } from "./programs.ts";
@@ -69,6 +70,7 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
     if (built.artifacts.length === 0) throw new Error(built.leftOut.join("\n") || "nothing to build");
     await copyRuntimes(request, tools, folder);
     await copySupport(folder);
+    if (request.deb) await buildPackages(request, tools, folder);
     const oci = await writeOciLayout(join(folder, "oci"), request.version, agentsOf(folder, built.artifacts));
     await writeManifest(folder, request, built.artifacts, oci);
   });
@@ -187,6 +189,17 @@ async function copySupport(folder: string): Promise<void> {
   await Deno.chmod(join(folder, "control-plane.sh"), 0o644);
   await Deno.copyFile(join(REPOSITORY_ROOT, "install.sh"), join(folder, "install.sh"));
   await Deno.chmod(join(folder, "install.sh"), 0o755);
+}
+
+async function buildPackages(
+  { architectures, version }: BuildRequest,
+  { signal, write }: ReleaseTools,
+  folder: string,
+): Promise<void> {
+  for (const arch of architectures) {
+    const pack = () => buildDebianPackages({ folder, version, arch, signal });
+    for (const path of await withProgress(`packing for ${arch}`, write, pack)) write(path);
+  }
 }
 
 export async function digestOf(path: string): Promise<string> {

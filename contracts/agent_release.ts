@@ -23,6 +23,7 @@ import {
   RELEASE_ARTIFACTS_MAX,
   RELEASE_PRIORITY_MAX,
   SOAK_MAX_S,
+  UPDATER_VERSIONS_MAX,
 } from "./limits.ts";
 import { parseOciReference } from "./oci_reference.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
@@ -120,6 +121,17 @@ export const agentReleaseStatus: Decoder<AgentReleaseStatus> = object({
   quarantined: described("Targets that refuse every attempt until root repairs them.", integer(0)),
   lost: described("Targets that fell silent during an attempt.", integer(0)),
   ineligible: described("Targets without a matching artifact or capability.", integer(0)),
+  updaterTooOld: described("Ineligible targets that need a newer updater.", optional(integer(0))),
+  updaters: described(
+    "The most common updater versions among the targets.",
+    optional(list(
+      object({
+        version: described("A version of the updater.", version),
+        devices: described("Targets that run it.", integer(0)),
+      }),
+      UPDATER_VERSIONS_MAX,
+    )),
+  ),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   rollout: described("The canaries' progress, and what holds the release.", optional(rolloutStatus)),
   conditions: optional(conditions),
@@ -135,6 +147,8 @@ export type AgentReleaseStatus = {
   readonly quarantined: number;
   readonly lost: number;
   readonly ineligible: number;
+  readonly updaterTooOld?: number;
+  readonly updaters?: { readonly version: string; readonly devices: number }[];
   readonly lastError?: string;
   readonly rollout?: RolloutStatus;
   readonly conditions?: Condition[];

@@ -61,7 +61,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   form: oneOf(["compiled", "script", "source"]),
   arch: architecture,
   os: object({ name: shortText, version: shortText, kernel: shortText }),
-  updater: optional(object({ version, capabilities })),
+  updater: optional(object({ version, capabilities, packageProblem: optional(detail) })),
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
   hold: optional(deviceHold),
@@ -81,7 +81,7 @@ export type DeviceInfo = {
   readonly arch: Architecture;
   readonly os: { readonly name: string; readonly version: string; readonly kernel: string };
   /** Version and capabilities of the updater; absent while it cannot be reached. */
-  readonly updater?: { readonly version: string; readonly capabilities: string[] };
+  readonly updater?: { readonly version: string; readonly capabilities: string[]; readonly packageProblem?: string };
   /** Absent for older agents, whose support is unknown. */
   readonly workloads?: WorkloadSupport;
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */

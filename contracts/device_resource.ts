@@ -130,6 +130,7 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     })),
   ),
   updaterVersion: described("The version of the updater.", optional(version)),
+  packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
   capabilities: described("What the updater supports.", optional(list(shortText, CAPABILITIES_MAX))),
   workloads: described("The agent's support for deployments.", optional(workloadSupport)),
   binarySha256: described("SHA-256 of the binary that its agent runs.", optional(sha256Hex)),
@@ -173,6 +174,7 @@ export type DeviceStatus = {
   readonly arch?: Architecture;
   readonly os?: { readonly name: string; readonly version: string; readonly kernel: string };
   readonly updaterVersion?: string;
+  readonly packageProblem?: string;
   readonly capabilities?: string[];
   readonly workloads?: WorkloadSupport;
   readonly binarySha256?: string;

@@ -78,3 +78,12 @@ export const REBOOT_UNDER_WAY_MS = 15 * MINUTE_MS;
 
 /** Maximum number of system upgrade intents that an agent tracks; the operator removes each when its run ends. */
 export const SYSTEM_INTENTS_MAX = 256;
+
+// ---- The updater's package ----
+
+/** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */
+export const TRIAL_POLL_MS = 500;
+/** Maximum size of the note on a failed takeover, in bytes. The script writes one line of under 500. */
+export const PACKAGE_PROBLEM_MAX_BYTES = 1_024;
+/** Updater versions that a release's status counts, so that the status does not grow with the fleet. */
+export const UPDATER_VERSIONS_MAX = 16;

@@ -169,6 +169,7 @@ export const updaterState: Decoder<UpdaterState> = object({
   ledgerProblem: optional(detail),
   linkProblem: optional(detail),
   journalProblem: optional(detail),
+  packageProblem: optional(detail),
   hold: optional(deviceHold),
 });
 /** The updater's state. */
@@ -194,6 +195,8 @@ export type UpdaterState = {
   readonly linkProblem?: string;
   /** Why no attempt can begin until the journal can be written again, as on a disk that went read-only. */
   readonly journalProblem?: string;
+  /** Why the installed updater package has not replaced this updater. Blocks nothing. */
+  readonly packageProblem?: string;
   /** Set by `fleet-updater hold`. No attempt of either kind begins while it is in force. */
   readonly hold?: DeviceHold;
 };

@@ -17,6 +17,7 @@ Usage:
   fleet-updater serve                     run the service (as its systemd unit does)
   fleet-updater status [--output json]    show the current or last agent upgrade and system upgrade
   fleet-updater idle                      check that no upgrade is in progress (used by install.sh)
+  fleet-updater check                     check that this build can read configuration, journal and ledger
   fleet-updater hold --reason TEXT        start no upgrades for 24 hours, or as --until says
   fleet-updater unhold                    end that hold early
   fleet-updater repair                    show what needs repair
@@ -38,11 +39,11 @@ Exit codes:
   1   refused or failed; the message says why and what to do
   3   the device refuses attempts until root repairs it (status, idle, repair), or a rollback is stuck and
       root may select another binary (idle, repair)
-  4   an agent upgrade or system upgrade is in progress (idle, hold); the hold is set all the same
+  4   an agent upgrade or system upgrade is in progress (idle, check, hold); the hold is set all the same
   64  invalid command line
   70  internal error
   75  temporary failure: the updater is not running, or a disk or clock problem
-  78  the configuration or the journal cannot be used
+  78  the configuration or the journal cannot be used, or the ledger (check)
 
 Examples:
   sudo fleet-updater status
@@ -51,7 +52,7 @@ Examples:
   sudo fleet-updater repair --select previous
 `;
 
-const COMMANDS = ["serve", "status", "idle", "hold", "unhold", "repair"] as const;
+const COMMANDS = ["serve", "status", "idle", "check", "hold", "unhold", "repair"] as const;
 
 export interface CommandLine {
   readonly command: (typeof COMMANDS)[number] | "help" | "version";

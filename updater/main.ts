@@ -20,6 +20,7 @@ import { serveCommand } from "./commands/serve.ts";
 import { statusCommand } from "./commands/status.ts";
 import { updaterConfig } from "./config.ts";
 import { renewLedgerCommand } from "./repair/replace_records.ts";
+import { checkCommand } from "./takeover.ts";
 
 /** The caller escapes untrusted text, since the output may span several lines. */
 function print(text: string): void {
@@ -49,6 +50,8 @@ async function run(
       return await statusCommand(paths, output, print, signal);
     case "idle":
       return await idleCommand(paths, osFileSystem, print, signal);
+    case "check":
+      return await checkCommand(paths, osFileSystem, await configured(), print);
     case "hold":
     case "unhold": {
       const context = { paths, fs: osFileSystem, clock: systemClock, log, print, signal };

@@ -4,6 +4,8 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
+import type { DeviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import type { DeviceHold } from "../../contracts/hold.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
@@ -72,7 +74,7 @@ interface UpdaterMonitorOptions {
   readonly awayAfterMs: number;
 }
 
-type UpdaterSummary = { readonly version: string; readonly capabilities: string[] };
+type UpdaterSummary = NonNullable<DeviceInfo["updater"]>;
 
 /** Reads the updater's state and reports its problems as blockers. */
 export class UpdaterMonitor {
@@ -101,7 +103,8 @@ export class UpdaterMonitor {
     const { blockers, client, clock, log } = this.#options;
     const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
     this.#answeredMs = clock.monotonicMs();
-    this.#summary = { version: state.updaterVersion, capabilities: state.capabilities };
+    const { updaterVersion: version, capabilities, packageProblem } = state;
+    this.#summary = defined({ version, capabilities, packageProblem });
     this.#hold = state.hold;
     blockers.set("updater", state.quarantined ? "refuses every attempt until root repairs the device" : null);
     blockers.set("ledger", state.ledgerProblem ?? null);

@@ -47,6 +47,7 @@ import {
   placementFields,
   placementWarnings,
   type ResourceRow,
+  UPGRADE_UPDATER_STEP,
 } from "./kind.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
@@ -97,6 +98,7 @@ spec:
   ],
   wideColumns: [
     { title: "ARCH", cell: ({ spec }) => [...new Set(spec.artifacts.map(({ arch }) => arch))].join(",") },
+    { title: "UPDATERS", cell: updatersText },
     ...placementColumns(({ spec }: AgentRelease) => spec),
   ],
   loadRows,
@@ -188,6 +190,14 @@ export function problemText(status: Pick<AgentReleaseStatus, (typeof PROBLEMS)[n
   return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
 }
 
+/** `1.5.0 on 40, 1.4.0 on 2` */
+function updatersText({ status }: AgentRelease): string | undefined {
+  if (status?.updaters === undefined) return undefined;
+  const rest = status.updaters.reduce((left, { devices }) => left - devices, status.targets);
+  const known = status.updaters.map(({ version, devices }) => `${version} on ${devices}`);
+  return joined([...known, rest > 0 ? `other or unknown on ${rest}` : undefined]);
+}
+
 const ARTIFACT_COLUMNS: readonly Column<ReleaseArtifact>[] = [
   { title: "ARCH", cell: ({ arch }) => arch },
   { title: "BUILD", cell: ({ form }) => form },
@@ -208,6 +218,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ["State", stateCell({ ...release, replaced })],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
     ...rolloutFields(release),
+    ["Updaters", updatersText(release)],
     ["Last error", toned(status?.lastError, "bad")],
   ];
   const counts: Count[] = status === undefined ? [] : [
@@ -333,8 +344,13 @@ function placementAdvice(release: AgentRelease): Advice[] {
 }
 
 function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
-  const advise = (count: (typeof PROBLEMS)[number], code: string, what: string, steps: string[]): Advice[] =>
-    status[count] === 0 ? [] : [{
+  const advise = (
+    count: (typeof PROBLEMS)[number] | "updaterTooOld",
+    code: string,
+    what: string,
+    steps: string[],
+  ): Advice[] =>
+    !status[count] ? [] : [{
       code,
       problem: `${counted(status[count], "device")} ${what}`,
       steps: [`list them: fleetctl release devices ${name} --phase ${kebab(count)}`, ...steps],
@@ -354,5 +370,6 @@ function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
     ...advise("rolledBack", "RolledBack", "started this version and rolled back to the previous agent", fixAndRetry),
     ...advise("failed", "Failed", "rejected or could not prepare the upgrade; the old agent kept running", fixAndRetry),
     ...advise("ineligible", "Ineligible", "cannot install it: no matching artifact, or no updater to fetch it", []),
+    ...advise("updaterTooOld", "UpdaterTooOld", "cannot fetch it without a newer updater", [UPGRADE_UPDATER_STEP]),
   ];
 }

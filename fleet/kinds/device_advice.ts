@@ -20,7 +20,7 @@ import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/f
 import { reportedValue } from "../fleet_access.ts";
 import { activeHolds, holdText } from "../holds.ts";
 import type { DeviceDetails } from "./device_sections.ts";
-import { BREAK_TIE_STEP, NO_STATUS_ADVICE } from "./kind.ts";
+import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "./kind.ts";
 
 const AGENT_CONFIG = "/etc/harmony-fleet/agent.json";
 const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
@@ -60,6 +60,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     blockedRelease(status, details),
     ...workloadAdvice(details),
     failedSystemUpgrade(details),
+    failedPackage(status),
     ...vitals(details),
   ].filter((advice) => advice !== undefined);
 }
@@ -75,6 +76,14 @@ function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined 
     "on the device, as root: fleet-updater status",
     "restore the previous agent and lift the quarantine: fleet-updater repair",
     "wait until it is Online: fleetctl watch devices",
+  ]);
+}
+
+function failedPackage({ packageProblem }: DeviceStatus): Advice | undefined {
+  if (packageProblem === undefined) return undefined;
+  return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
+    "fix the cause or publish a fixed package, then start 'fleetctl task run'",
+    "on the device: journalctl -u fleet-updater-takeover -u fleet-updater",
   ]);
 }
 
@@ -227,7 +236,8 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
       ]);
     case "UpdaterTooOld":
       return advise(code, `The updater cannot fetch this kind of URL; it supports ${joined(capabilities) ?? "none"}`, [
-        "run install.sh on the device again to replace the updater, or give the release an https URL",
+        UPGRADE_UPDATER_STEP,
+        "or give the release an https URL",
       ]);
     case "UpdaterUnavailable":
       // At that step, startup() has already said so in more detail.

@@ -177,3 +177,6 @@ export function checkPlacementStep({ targetSelector }: PlacementRule): string {
 export function labelPairs(labels: Labels = {}): string[] {
   return Object.entries(labels).map(([label, value]) => `${label}=${value}`);
 }
+
+export const UPGRADE_UPDATER_STEP =
+  "publish a newer harmony-fleet-updater package and start 'fleetctl task run', or run a newer install.sh on the device";

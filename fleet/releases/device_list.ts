@@ -9,9 +9,9 @@ import type { Column } from "../display/blocks.ts";
 import { ageOf, kebab } from "../display/format.ts";
 import { deviceReason, deviceState } from "../kinds/device.ts";
 import type { Labels } from "../kinds/kind.ts";
-import { FAILING_STATES, failureOf, TARGET_STATES, targetState } from "./release_counts.ts";
+import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
-export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab)];
+export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "updater-too-old"];
 
 export function releaseDeviceColumns(name: string) {
   return <T extends { readonly device: Device }>(liveness: Column<T>[], nowMs: number): Column<T>[] => [
@@ -30,7 +30,11 @@ export function devicesInPhase(devices: readonly Device[], release: string, phas
     .filter((device) =>
       device.status?.desiredRelease === release && labelsMatch({ matchLabels: selector }, device.metadata.labels ?? {})
     )
-    .filter((device) => phase === "targets" || countedAs(device) === phase);
+    .filter((device) =>
+      phase === "updater-too-old"
+        ? device.status && needsNewerUpdater(device.status)
+        : phase === "targets" || countedAs(device) === phase
+    );
 }
 
 /** Uses the function that the operator counts with, so a list always matches its count. */

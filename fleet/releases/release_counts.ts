@@ -3,7 +3,9 @@
  *
  * @module
  */
+import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
@@ -72,6 +74,13 @@ export function failureOf(
 /** Counts of one release. */
 export type TargetCounts = Readonly<Record<TargetState, number>> & { readonly targets: number };
 
+export type UpdaterCounts = Pick<AgentReleaseStatus, "updaters" | "updaterTooOld">;
+
+/** Whether only a newer updater would make the device eligible for its release. */
+export function needsNewerUpdater(status: TargetFacts): boolean {
+  return status.desiredReason === "UpdaterTooOld" && targetState(status) === "ineligible";
+}
+
 /** What a device adds to its release. */
 interface Contribution {
   readonly release: string | undefined;
@@ -79,6 +88,8 @@ interface Contribution {
   readonly error: string | undefined;
   readonly at: string;
   readonly tied: readonly string[];
+  readonly updater: string | undefined;
+  readonly isUpdaterTooOld: boolean;
 }
 
 interface Tally {
@@ -87,6 +98,9 @@ interface Tally {
   /** Devices for which this release is tied. */
   ties: number;
   readonly errors: LatestErrors;
+  /** Targets by updater version. */
+  readonly updaters: Map<string, number>;
+  updaterTooOld: number;
 }
 
 const NOTHING: readonly string[] = [];
@@ -118,6 +132,14 @@ export class ReleaseCounts {
     return tally === undefined ? { ...zeroes(), targets: 0 } : { ...tally.counts, targets: tally.targets };
   }
 
+  updatersOf(release: string): UpdaterCounts {
+    const { updaters: all = [], updaterTooOld = 0 } = this.#tallies.get(release) ?? {};
+    const updaters = [...all].map(([version, devices]) => ({ version, devices }))
+      .sort((a, b) => b.devices - a.devices || (a.version < b.version ? -1 : 1))
+      .slice(0, UPDATER_VERSIONS_MAX);
+    return { ...updaters.length > 0 && { updaters }, ...updaterTooOld > 0 && { updaterTooOld } };
+  }
+
   /** Number of devices for which a release is tied with others. */
   tiesOf(release: string): number {
     return this.#tallies.get(release)?.ties ?? 0;
@@ -132,11 +154,16 @@ export class ReleaseCounts {
       this.#tally(name).ties += by;
       this.#settle(name, changed);
     }
-    const { release, state } = contribution;
+    const { release, state, updater } = contribution;
     if (release === undefined || state === undefined) return;
     const tally = this.#tally(release);
     tally.targets += by;
     tally.counts[state] += by;
+    if (contribution.isUpdaterTooOld) tally.updaterTooOld += by;
+    if (updater !== undefined) {
+      tally.updaters.set(updater, (tally.updaters.get(updater) ?? 0) + by);
+      if (tally.updaters.get(updater) === 0) tally.updaters.delete(updater);
+    }
     tally.errors.set(deviceId, by < 0 ? undefined : contribution.error, contribution.at);
     this.#settle(release, changed);
   }
@@ -144,7 +171,14 @@ export class ReleaseCounts {
   #tally(release: string): Tally {
     let tally = this.#tallies.get(release);
     if (tally === undefined) {
-      tally = { counts: zeroes(), targets: 0, ties: 0, errors: new LatestErrors() };
+      tally = {
+        counts: zeroes(),
+        targets: 0,
+        ties: 0,
+        errors: new LatestErrors(),
+        updaters: new Map(),
+        updaterTooOld: 0,
+      };
       this.#tallies.set(release, tally);
     }
     return tally;
@@ -170,11 +204,14 @@ function contributionOf(status: DeviceStatus): Contribution {
     error: failing ? failureOf(status)?.error : undefined,
     at: failing ? failureOf(status)?.updatedAt ?? "" : "",
     tied: status.tiedReleases ?? NOTHING,
+    updater: status.updaterVersion,
+    isUpdaterTooOld: needsNewerUpdater(status),
   };
 }
 
 function sameContribution(a: Contribution | undefined, b: Contribution | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
   return a.release === b.release && a.state === b.state && a.error === b.error && a.at === b.at &&
+    a.updater === b.updater && a.isUpdaterTooOld === b.isUpdaterTooOld &&
     a.tied.length === b.tied.length && a.tied.every((name, index) => name === b.tied[index]);
 }

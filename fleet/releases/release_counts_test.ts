@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import type { DesiredReason } from "./attempt.ts";
 import { ReleaseCounts, TARGET_STATES, type TargetState, targetState } from "./release_counts.ts";
 
@@ -111,5 +112,22 @@ Deno.test("the same devices in any order give the same figures", () => {
     assertEquals(counts.latestErrorOf(release), fresh.latestErrorOf(release), `seed ${seed}`);
     const sum = TARGET_STATES.reduce((total, name) => total + counts.countsOf(release)[name], 0);
     assertEquals(sum, counts.countsOf(release).targets, `seed ${seed}`);
+  }
+});
+
+Deno.test("updater versions are counted, the most common first, up to the limit", () => {
+  const counts = new ReleaseCounts();
+  counts.set("d1", status("UpdaterTooOld", { updaterVersion: "1.0.0" }));
+  for (const id of ["d2", "d3"]) counts.set(id, status("Pending", { updaterVersion: "2.0.0" }));
+  assertEquals(counts.updatersOf("r"), {
+    updaters: [{ version: "2.0.0", devices: 2 }, { version: "1.0.0", devices: 1 }],
+    updaterTooOld: 1,
+  });
+  counts.set("d1", status("Pending", { updaterVersion: "2.0.0" }));
+  assertEquals(counts.updatersOf("r"), { updaters: [{ version: "2.0.0", devices: 3 }] });
+  assertEquals(counts.set("d1", status("Pending")), ["r"]);
+  for (let count = 2; count <= UPDATER_VERSIONS_MAX + 1; count++) {
+    counts.set(`e${count}`, status("Pending", { updaterVersion: `3.0.${count}` }));
+    assertEquals(counts.updatersOf("r").updaters?.length, Math.min(count, UPDATER_VERSIONS_MAX));
   }
 });

@@ -1,5 +1,5 @@
-import { assertEquals, assertMatch } from "@std/assert";
-import { MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
+import { assertEquals, assertFalse, assertMatch } from "@std/assert";
+import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
 import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
 import { waitUntil } from "../../tests/nats/wait_until.ts";
@@ -47,4 +47,21 @@ Deno.test("get --watch prints changes in the format of get", async () => {
     assertEquals((await watching).code, EXIT.ok);
     assertMatch(terminal.stdout, pattern);
   }
+});
+
+Deno.test("-o wide shows updaters, and a release says which devices need a newer one and how they get it", async () => {
+  const fleet = await MemoryFleet.open();
+  const out = async (line: string) => (await runLine(fleet, line)).out;
+  const old = { desiredReason: "UpdaterTooOld", updaterVersion: "0.9.0", packageProblem: "it crashed" };
+  await fleet.device("d1", ["edge"], sampleDeviceStatus({ desiredRelease: "r", ...old }));
+  await fleet.device("d2", ["edge"], sampleDeviceStatus({ desiredRelease: "r", desiredReason: "NoArtifact" }));
+  const updaters = [{ version: "0.9.0", devices: 1 }];
+  await fleet.release("r", {}, sampleReleaseStatus({ targets: 2, ineligible: 2, updaterTooOld: 1, updaters }));
+
+  assertFalse((await out("get devices")).includes("UPDATER"));
+  assertMatch(await out("get devices -o wide"), /UPDATER .*\nd1 .* 0\.9\.0 .* it crashed/);
+  assertMatch(await out("describe device d1"), /previous updater is still running: it crashed/);
+  assertMatch(await out("get releases -o wide"), /0\.9\.0 on 1, other or unknown on 1/);
+  assertMatch(await out("describe release r"), /Updaters: +0\.9\.0 on 1.*--phase updater-too-old.*fleetctl task run/s);
+  assertEquals(await out("release devices r --phase updater-too-old -o name"), "device/d1\n");
 });

@@ -138,14 +138,15 @@ Deno.test("the list behind a count has as many devices as the operator counts, w
     const expected = counts.countsOf(release);
     for (const phase of RELEASE_PHASE_NAMES) {
       const state = TARGET_STATES.find((candidate) => kebab(candidate) === phase);
-      const count = state === undefined ? expected.targets : expected[state];
+      const other = phase === "targets" ? expected.targets : counts.updatersOf(release).updaterTooOld ?? 0;
+      const count = state === undefined ? other : expected[state];
       assertEquals(devicesInPhase(devices, release, phase, {}).length, count, `seed ${seed}, ${release}, ${phase}`);
     }
   }
 });
 
 Deno.test("every count has a list, and every list a count", () => {
-  assertEquals([...RELEASE_PHASE_NAMES].sort(), ["targets", ...TARGET_STATES.map(kebab)].sort());
+  assertEquals([...RELEASE_PHASE_NAMES].sort(), ["targets", "updater-too-old", ...TARGET_STATES.map(kebab)].sort());
 });
 
 Deno.test("release devices shows a device's error only under the release that caused it", async () => {

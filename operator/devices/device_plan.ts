@@ -311,6 +311,7 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     arch: installed?.arch,
     os: installed?.os,
     updaterVersion: reported?.updaterVersion,
+    packageProblem: reported?.packageProblem,
     capabilities: reported?.capabilities,
     workloads: installed?.workloads,
     binarySha256: installed?.binarySha256,
@@ -344,6 +345,7 @@ function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, pre
   const fallback = hasAsked ? undefined : previous;
   return {
     updaterVersion: updater?.version ?? fallback?.updaterVersion,
+    packageProblem: (updater ?? fallback)?.packageProblem,
     capabilities: updater?.capabilities ?? fallback?.capabilities,
     step: step === "ready" ? undefined : step,
     // Before READY the info says what blocks the start; after it only heartbeats do.

@@ -11,7 +11,7 @@ import { RELEASE_REREAD_MS } from "../../contracts/limits.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../../fleet/conditions.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
-import { type TargetCounts, targetState } from "../../fleet/releases/release_counts.ts";
+import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { rolloutSummary } from "../../fleet/releases/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { earlier } from "../devices/device_plan.ts";
@@ -86,6 +86,7 @@ export class Releases {
       generation: release.metadata.generation,
       spec: release.spec,
       counts: fleet.counts.countsOf(name),
+      updaters: fleet.counts.updatersOf(name),
       ties: fleet.counts.tiesOf(name),
       latestError: fleet.counts.latestErrorOf(name),
       rollout: rolloutSummary(rollout),
@@ -152,6 +153,7 @@ export interface ReleaseStatusFacts {
   readonly generation: number;
   readonly spec: AgentReleaseSpec;
   readonly counts: TargetCounts;
+  readonly updaters?: UpdaterCounts;
   /** Devices for which the release is tied with another of the same priority. */
   readonly ties: number;
   readonly latestError: LatestError | null;
@@ -175,6 +177,7 @@ export function nextReleaseStatus(
     quarantined: counts.quarantined,
     lost: counts.lost,
     ineligible: counts.ineligible,
+    ...facts.updaters,
     ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
     ...(facts.rollout === undefined ? {} : { rollout: facts.rollout }),
     conditions: nextConditions(previous?.conditions, releaseConditions(facts), facts.nowMs, facts.generation),

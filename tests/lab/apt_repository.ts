@@ -6,7 +6,7 @@
  */
 import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
-import { DEB_ARCHITECTURES } from "./lab_toolchain.ts";
+import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { endingWithUs, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
 /** A package. */

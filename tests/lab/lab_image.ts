@@ -6,7 +6,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Architecture } from "../../contracts/formats.ts";
-import { DEB_ARCHITECTURES } from "./lab_toolchain.ts";
+import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { endingWithUs, labCache, makeRunFolder, removeRunFolder } from "./run_folder.ts";
 
 /** Systems that devices run, whatever they are made of. */

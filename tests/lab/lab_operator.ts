@@ -36,3 +36,18 @@ export async function withOperator(lab: LabFleet, story: (fleetctl: Fleetctl) =>
   await fleetctl("apply", "-f", "device.yaml");
   await story(fleetctl);
 }
+
+/** Waits until a run has ended. @returns phase, reason, and its counts of targets */
+export async function runEnd(lab: LabFleet, fleetctl: Fleetctl, name: string): Promise<string> {
+  const { status } = await waitUntil(
+    `the end of ${name}`,
+    async () => {
+      const run = JSON.parse(await fleetctl("get", "task", name, "-o", "json"));
+      return run.status?.phase === "Complete" || run.status?.phase === "Failed" ? run : null;
+    },
+    60_000 * lab.kind.patience,
+    lab.kind.lookIntervalMs,
+  );
+  const { phase, reason = "-", targets, succeeded, failed, lastError = "no error" } = status;
+  return `${phase} ${reason} ${succeeded}/${targets}, ${failed} failed, ${lastError}`;
+}

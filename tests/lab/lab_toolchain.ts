@@ -14,6 +14,7 @@
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { type Architecture, ARCHITECTURES } from "../../contracts/formats.ts";
 
 /** The deno of the base runtimes. */
@@ -47,8 +48,6 @@ const BASE_RUNTIME_SHA256: Readonly<Record<Architecture, string>> = {
   aarch64: "d2eded4f7a3c5f4ced2e034c29962fad8e5f26e06c27e5194e9f002ee7f40370",
 };
 const NPM_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "x64", aarch64: "arm64" };
-/** What Debian calls an architecture. */
-export const DEB_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
 
 /** Takes lines of progress. */
 export type Say = (line: string) => void;

@@ -6,7 +6,7 @@
  */
 import { createHash } from "node:crypto";
 import { bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
-import { DEB_ARCHITECTURES } from "../lab/lab_toolchain.ts";
+import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
 
 /** Ports on which a device lets this machine in. */

@@ -47,6 +47,7 @@ interface UpgradeServiceOptions {
   /** Shared with system upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly systemUpgrades: SystemUpgrades;
+  readonly readPackageProblem?: () => Promise<string | undefined>;
   readonly readHold?: () => Promise<DeviceHold | undefined>;
 }
 
@@ -62,6 +63,7 @@ export class UpgradeService implements UpdaterHandlers {
     // Not cached, so that a fix to the link shows at once.
     const selection = await selectedBinary(fs, paths);
     const hold = await this.#options.readHold?.();
+    const packageProblem = await this.#options.readPackageProblem?.();
     const capabilities = [...schemes, ...systemUpgrades.capabilities];
     const state = updaterStateOf(machine.record, { updaterVersion, capabilities, journalUnit });
     return defined({
@@ -71,6 +73,7 @@ export class UpgradeService implements UpdaterHandlers {
       ledgerProblem: systemUpgrades.ledgerProblem,
       linkProblem: selection.problem,
       journalProblem: journal.problem,
+      packageProblem,
       hold,
     });
   }

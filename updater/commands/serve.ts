@@ -34,6 +34,7 @@ import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
 import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
+import { readPackageProblem, trialEnded } from "../takeover.ts";
 import { readHold } from "./hold.ts";
 
 interface ServeCommand {
@@ -114,6 +115,7 @@ interface Updater {
   readonly systemUpgrades: SystemUpgrades;
   /** Starts the part of an agent upgrade's recovery that comes after READY. */
   readonly proceed: () => void;
+  readonly admissionLock: Mutex;
   readonly socketGid: number | undefined;
   /** Resolves with an error when the process must exit and recover from disk. */
   readonly failed: Promise<unknown>;
@@ -174,13 +176,26 @@ async function recoverUpdater(
     schemes: fetcher.schemes,
     updaterVersion: BUILD_VERSION,
     journalUnit: services.journalUnit,
+    readPackageProblem: () => readPackageProblem(paths, osFileSystem),
   });
-  return { machine, store, services, upgrades, systemUpgrades, proceed, socketGid, failed };
+  return {
+    machine,
+    store,
+    services,
+    upgrades,
+    systemUpgrades,
+    proceed,
+    admissionLock: admission.lock,
+    socketGid,
+    failed,
+  };
 }
 
 async function serve({ paths, config, log, signal }: ServeCommand, updater: Updater): Promise<number> {
   const { machine, services, upgrades, systemUpgrades } = updater;
   const closing = new AbortController();
+  const trial = Deno.env.get("FLEET_UPDATER_TRIAL");
+  if (trial) beginTrial(trial, updater, closing.signal);
   const socket = serveUpdaterSocket({
     path: paths.updaterSocket,
     mode: SOCKET_MODE,
@@ -194,7 +209,8 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   const repairSocket = serveRepairSocket(paths.repairSocket, repairs, log, closing.signal);
   const notifier = notifierFromEnvironment();
   await machine.checkJournal();
-  const { linkProblem } = await upgrades.status();
+  const { linkProblem, packageProblem } = await upgrades.status();
+  if (packageProblem !== undefined) log.warn("running in place of the packaged updater", { problem: packageProblem });
   if (linkProblem !== undefined) log.error("upgrades are blocked until root fixes the link", { error: linkProblem });
   await notifier.notify({ ready: true, status: "serving" }, signal);
   log.info("updater ready", { version: BUILD_VERSION, deviceId: config.deviceId });
@@ -216,6 +232,16 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   notifier.close();
   if (fatal === undefined) return EXIT_CODES.ok;
   throw fatal;
+}
+
+/** Keeps a packaged updater busy: a failed trial restores the journal and ledger, which would forget a new attempt. */
+function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, signal: AbortSignal): void {
+  if (systemUpgrades.capabilities.length === 0) {
+    // Exit before the agent asks, or it would report the run that installed this updater as lost.
+    const why = systemUpgrades.ledgerProblem ?? "system upgrades are unavailable";
+    throw new FleetError(`Cannot take over: ${why}`, { code: "E_UNSUPPORTED_OPERATION" });
+  }
+  void admissionLock.hold(() => trialEnded(marker, osFileSystem, systemClock, signal));
 }
 
 /** Between upgrades, checks that the journal is writable and refills the reserves that a full disk has used. */

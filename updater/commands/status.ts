@@ -66,6 +66,7 @@ function stateLines(state: UpdaterState): string[] {
   const { systemUpgrade, ledgerProblem, linkProblem, journalProblem } = state;
   return [
     `updater    ${state.updaterVersion} (${state.capabilities.join(", ")})`,
+    ...field("package", state.packageProblem),
     ...field("hold", state.hold && `until ${state.hold.until} or \`fleet-updater unhold\`: ${state.hold.reason}`),
     ...agentUpgradeLines(state),
     ...field("link", linkProblem),

@@ -297,6 +297,34 @@ spec:
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
+                updaterTooOld:
+                  description: Ineligible targets that need a newer updater.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                updaters:
+                  description: The most common updater versions among the targets. Up to 16 items.
+                  type: array
+                  maxItems: 16
+                  items:
+                    type: object
+                    required:
+                      - version
+                      - devices
+                    properties:
+                      version:
+                        description: A version of the updater. A semantic version such as 1.4.0, up to 64 characters.
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                      devices:
+                        description: Targets that run it.
+                        type: integer
+                        format: int64
+                        minimum: 0
+                        maximum: 9007199254740991
                 lastError:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string

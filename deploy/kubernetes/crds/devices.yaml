@@ -194,6 +194,10 @@ spec:
                   minLength: 1
                   maxLength: 64
                   pattern: ^(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)\.(?:0|[1-9][0-9]*)(?:-(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*)(?:\.(?:(?:0|[1-9][0-9]*)|[0-9]*[A-Za-z-][0-9A-Za-z-]*))*)?(?:\+[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?$
+                packageProblem:
+                  description: Why the installed updater package has not taken over. Text, up to 1024 characters.
+                  type: string
+                  maxLength: 1024
                 capabilities:
                   description: "What the updater supports. Up to 32 items. Each item: one line of text, up to 128 characters."
                   type: array

@@ -172,7 +172,7 @@ test("what a device lacks is a counted reason and writes no attempt", async (wor
     await world.untilDevice(id, ({ desiredReason }) => desiredReason === reason);
     assertEquals(await world.intent(id), null);
   }
-  await world.untilRelease("stable", { targets: 4, ineligible: 4 });
+  await world.untilRelease("stable", { targets: 4, ineligible: 4, updaterTooOld: 1 });
 });
 
 test("rollback-failed quarantines a device until it reports otherwise", async (world) => {

@@ -20,6 +20,7 @@ import { POWER_CUTS } from "./power_cuts.ts";
 import { PRODUCTION_GUIDE } from "./production.ts";
 import { SYSTEM_UPGRADES } from "./system_upgrades.ts";
 import { TASK_RUNS } from "./task_runs.ts";
+import { UPDATER_PACKAGES } from "./updater_packages.ts";
 import { UPGRADES } from "./upgrades.ts";
 import { WAYS_BACK } from "./ways_back.ts";
 import { WORKLOADS } from "./workloads.ts";
@@ -43,6 +44,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...WORKLOADS,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,
+  ...UPDATER_PACKAGES,
   ...CANARIES,
   ...FIGURES,
 ];

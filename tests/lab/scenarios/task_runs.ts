@@ -6,8 +6,8 @@
 import { assertEquals } from "@std/assert";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
-import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
-import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
+import { AGENT, DEVICE_ID, UPDATER } from "../lab_fleet.ts";
+import { GROUP, runEnd, withOperator } from "../lab_operator.ts";
 import type { Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
 
@@ -21,21 +21,6 @@ spec:
   schedule: {daily: {at: "${at}"}}
   template: {allowedGroups: [${GROUP}], targetSelector: {}, deadlineSeconds: 3600, systemUpgradeV1: {}}
 `;
-
-/** Waits until a run has ended. @returns phase, reason, and its counts of targets */
-async function runEnd(lab: LabFleet, fleetctl: Fleetctl, name: string): Promise<string> {
-  const { status } = await waitUntil(
-    `the end of ${name}`,
-    async () => {
-      const run = JSON.parse(await fleetctl("get", "task", name, "-o", "json"));
-      return run.status?.phase === "Complete" || run.status?.phase === "Failed" ? run : null;
-    },
-    60_000 * lab.kind.patience,
-    lab.kind.lookIntervalMs,
-  );
-  const { phase, reason = "-", targets, succeeded, failed, lastError = "no error" } = status;
-  return `${phase} ${reason} ${succeeded}/${targets}, ${failed} failed, ${lastError}`;
-}
 
 const personsRun: Scenario = {
   name: "task-run",

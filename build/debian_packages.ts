@@ -1,0 +1,150 @@
+/**
+ * Packs a release folder's updater and Deno as Debian packages (docs/decisions/0034).
+ *
+ * @module
+ */
+
+import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import type { Architecture } from "../contracts/formats.ts";
+import { REPOSITORY_ROOT } from "./bundle.ts";
+
+export const DEB_ARCHITECTURES: Readonly<Record<Architecture, string>> = { x86_64: "amd64", aarch64: "arm64" };
+
+const SOURCES = join(REPOSITORY_ROOT, "deploy", "debian");
+const TAKEOVER_UNIT = "fleet-updater-takeover.service";
+
+interface PackageRequest {
+  /** The release folder. Packages go into its `deb/`. */
+  readonly folder: string;
+  readonly version: string;
+  readonly arch: Architecture;
+  /** Default xz, which every supported dpkg reads. */
+  readonly compression?: "xz" | "none";
+  readonly signal?: AbortSignal;
+}
+
+interface Package {
+  readonly name: string;
+  readonly fields: readonly string[];
+  /** Source paths by their path below `/usr/lib/NAME`. The package is built if at least one program exists. */
+  readonly programs: Readonly<Record<string, string>>;
+  readonly data?: Readonly<Record<string, string>>;
+  readonly bootUnit?: string;
+}
+
+/** A tilde sorts a pre-release before its release, and dpkg would read a hyphen as the start of a revision. */
+export function debianVersion(version: string): string {
+  return version.replace(/^([\d.]+)-/, "$1~").replaceAll("-", ".");
+}
+
+function packagesOf({ folder, arch }: PackageRequest): Package[] {
+  return [{
+    name: "harmony-fleet-updater",
+    fields: [
+      "Depends: libc6 (>= 2.27), systemd (>= 245)",
+      "Suggests: harmony-fleet-runtime",
+      "Description: updater for Harmony Fleet devices",
+      " Replaces the updater that install.sh set up, after a trial at the next boot.",
+    ],
+    programs: {
+      "compiled/fleet-updater": join(folder, "bin", arch, "fleet-updater"),
+      "script/fleet-updater": join(folder, "bin", "script", "fleet-updater"),
+    },
+    data: {
+      "fleet-agent.service": join(folder, "systemd", "fleet-agent.service"),
+      "fleet-updater.service": join(folder, "systemd", "fleet-updater.service"),
+      "takeover.sh": join(SOURCES, "takeover.sh"),
+    },
+    bootUnit: TAKEOVER_UNIT,
+  }, {
+    name: "harmony-fleet-runtime",
+    fields: [
+      "Depends: harmony-fleet-updater",
+      "Description: Deno for the script builds of Harmony Fleet",
+      " Replaces the Deno that runs agent and updater, after a trial at the next boot.",
+    ],
+    programs: { deno: join(folder, "runtime", arch, "deno") },
+  }];
+}
+
+/** Builds one architecture's packages, and returns their paths relative to the release folder. */
+export async function buildDebianPackages(request: PackageRequest): Promise<string[]> {
+  const { folder, version, arch } = request;
+  const paths: string[] = [];
+  for (const one of packagesOf(request)) {
+    if (!Object.values(one.programs).some(existsSync)) continue;
+    const path = join("deb", `${one.name}_${debianVersion(version)}_${DEB_ARCHITECTURES[arch]}.deb`);
+    const tree = join(folder, "deb", one.name);
+    await writeTree(tree, one, request);
+    await pack(tree, join(folder, path), request);
+    await Deno.remove(tree, { recursive: true });
+    paths.push(path);
+  }
+  return paths;
+}
+
+async function writeTree(tree: string, one: Package, { version, arch }: PackageRequest): Promise<void> {
+  let sizeKib = 0;
+  let sums = "";
+  // Modes are explicit, so that the builder's umask does not reach devices.
+  const makeParents = async (path: string) => {
+    await Deno.mkdir(join(tree, dirname(path)), { recursive: true });
+    for (let at = path; at !== "."; at = dirname(at)) await Deno.chmod(join(tree, dirname(at)), 0o755);
+  };
+  const put = async (path: string, content: Uint8Array | string, mode = 0o644) => {
+    await makeParents(path);
+    await Deno.writeFile(join(tree, path), typeof content === "string" ? new TextEncoder().encode(content) : content);
+    await Deno.chmod(join(tree, path), mode);
+    sizeKib += Math.ceil(content.length / 1024);
+  };
+  const putSummed = async (path: string, content: Uint8Array | string, mode?: number) => {
+    await put(`usr/lib/${one.name}/${path}`, content, mode);
+    sums += `${createHash("sha256").update(content).digest("hex")}  ${path}\n`;
+  };
+
+  for (const [path, source] of Object.entries(one.programs)) {
+    if (existsSync(source)) await putSummed(path, await Deno.readFile(source), 0o755);
+  }
+  for (const [path, source] of Object.entries(one.data ?? {})) await putSummed(path, await Deno.readFile(source));
+  await putSummed("VERSION", `${version}\n`);
+  await put(`usr/lib/${one.name}/SHA256SUMS`, sums);
+  if (one.bootUnit !== undefined) {
+    await put(`usr/lib/systemd/system/${one.bootUnit}`, await Deno.readFile(join(SOURCES, one.bootUnit)));
+    // Shipping the link spares the maintainer scripts any call to systemd.
+    const link = `usr/lib/systemd/system/multi-user.target.wants/${one.bootUnit}`;
+    await makeParents(link);
+    await Deno.symlink(`../${one.bootUnit}`, join(tree, link));
+  }
+  const control = [
+    `Package: ${one.name}`,
+    `Version: ${debianVersion(version)}`,
+    `Architecture: ${DEB_ARCHITECTURES[arch]}`,
+    "Maintainer: Harmony Fleet <root@localhost>",
+    "Section: admin",
+    "Priority: optional",
+    `Installed-Size: ${sizeKib}`,
+    ...one.fields,
+  ];
+  await put("DEBIAN/control", `${control.join("\n")}\n`);
+  for (const script of ["postinst", "postrm"]) {
+    await put(`DEBIAN/${script}`, await Deno.readFile(join(SOURCES, `${script}.sh`)), 0o755);
+  }
+}
+
+async function pack(tree: string, path: string, { compression = "xz", signal }: PackageRequest): Promise<void> {
+  try {
+    const { success, stderr } = await new Deno.Command("dpkg-deb", {
+      args: ["--root-owner-group", `-Z${compression}`, "--build", tree, path],
+      // Fixed times make the package reproducible. tar warns about a time of zero.
+      env: { SOURCE_DATE_EPOCH: Deno.env.get("SOURCE_DATE_EPOCH") ?? "1000000000" },
+      ...signal && { signal },
+    }).output();
+    signal?.throwIfAborted();
+    if (!success) throw new Error(`Cannot build a package: ${new TextDecoder().decode(stderr).trim()}`);
+  } catch (cause) {
+    if (!(cause instanceof Deno.errors.NotFound)) throw cause;
+    throw new Error("Cannot build a package: --deb needs dpkg-deb, which is not installed", { cause });
+  }
+}

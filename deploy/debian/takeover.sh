@@ -1,0 +1,290 @@
+#!/bin/sh
+# Puts the packaged updater, units and Deno in service at boot (docs/decisions/0034).
+#
+# They run on trial from unit files in /run, so a power cut ends the trial and the device boots what it had. Only when
+# they have passed are they renamed into place. systemd runs `try`, and then `finish`, however `try` has ended.
+
+set -eu
+umask 022
+export LC_ALL=C
+
+PACKAGE=/usr/lib/harmony-fleet-updater
+RUNTIME=/usr/lib/harmony-fleet-runtime
+LIBRARY=/usr/lib/harmony-fleet
+DENO=$LIBRARY/deno
+LINK=/usr/local/sbin/fleet-updater
+UNITS=/etc/systemd/system
+# Unlike /run/systemd/system, this directory takes precedence over /etc.
+TRIAL_UNITS=/run/systemd/system.control
+UPDATER=fleet-updater.service
+AGENT=fleet-agent.service
+RECORDS=/var/lib/harmony-fleet/updater
+STATE=$RECORDS/package
+RUN=/run/fleet-updater-takeover
+# Read by the updater, which reports it.
+PROBLEM=/run/harmony-fleet/package-problem
+# New files wait in a subdirectory of their destination, so that the switch needs only renames. The link goes last.
+NEXT=.harmony-next
+DESTINATIONS="$LIBRARY $UNITS ${LINK%/*}"
+
+# A power cut or an outage deserves another boot, but an updater that takes the device down must not do so forever.
+TRIES_MAX=3
+# A command needs about a second; this allows for a slow card during boot.
+COMMAND_SECONDS=60
+# Longer than the start timeout of either unit.
+READY_SECONDS=300
+# Long enough to end the system upgrade and answer the agent. New upgrades wait meanwhile.
+SOAK_SECONDS=${SOAK_SECONDS:-30}
+
+property() { systemctl show --property "$2" --value "$1"; }
+bounded() { timeout --kill-after=5 "$COMMAND_SECONDS" "$@" </dev/null 9>&-; }
+staged() { echo "${1%/*}/$NEXT/${1##*/}"; }
+recall() { cat "$STATE/$1" 2>/dev/null || :; }
+
+remember() {
+  printf '%s\n' "$2" >"$STATE/new" && sync "$STATE/new" && mv -fT "$STATE/new" "$STATE/$1" && sync "$STATE"
+}
+
+skip() {
+  echo "$*"
+  systemd-notify --ready
+  exit 0
+}
+
+# Sets what `finish` reports if the script ends now.
+blame() { printf '%s\n' "updater package $version did not take over (try $tries of $TRIES_MAX): $*" >"$RUN/problem"; }
+
+fail() {
+  blame "$@"
+  exit 1
+}
+
+report() {
+  printf '%s\n' "$1" >&2
+  mkdir -p "${PROBLEM%/*}" && printf '%s\n' "$1" >"$PROBLEM"
+}
+
+# Compares semantic versions, in which a pre-release sorts first.
+is_older() {
+  dpkg --compare-versions "$(echo "$1" | sed 's/+.*//; s/-/~/')" lt "$(echo "$2" | sed 's/+.*//; s/-/~/')"
+}
+
+deno_version() { bounded "$1" --version 2>/dev/null | sed -n '1s/^deno \([^ ]*\).*/\1/p'; }
+
+# ---- Before the services start ----
+
+# Exits unless there is something to try.
+choose() {
+  # An interrupted dpkg may have left files of two versions. The next system upgrade completes it, and reboots.
+  for folder in "$PACKAGE" "$RUNTIME"; do
+    [ ! -d "$folder" ] || dpkg-query --status "${folder##*/}" | grep -qx 'Status: .* ok installed' ||
+      skip "${folder##*/} is not fully installed"
+  done
+  version=$(cat "$PACKAGE/VERSION")
+  build=$(cat "$PACKAGE/SHA256SUMS" "$RUNTIME/SHA256SUMS" 2>/dev/null | sha256sum | cut -c 1-64)
+  before=$(readlink "$LINK")
+  selected=${before##*/fleet-updater-v}
+  [ "$build $version" != "$(recall accepted) $selected" ] || skip "package $version has already taken over"
+  ! is_older "$version" "$selected" || skip "keeping updater $selected: the package has only $version"
+  tries=$(recall tries | sed -n "s/^$build //p")
+  if [ "${tries:=0}" -ge "$TRIES_MAX" ]; then
+    problem=$(recall problem)
+    report "${problem:-updater package $version did not take over: the device went down during its last try}"
+    skip 'waiting for a new package'
+  fi
+  tries=$((tries + 1))
+  [ "$tries" -ge "$TRIES_MAX" ] || touch "$RUN/retry"
+  blame "cannot write to $STATE"
+  mkdir -p "$STATE"
+  rm -f "$STATE/problem"
+  remember tries "$build $tries"
+}
+
+# A hard link takes no space, and outlives the package: dpkg replaces files by renaming.
+stage_program() { ln "$1" "$(staged "$2")" 2>/dev/null || cp "$1" "$(staged "$2")"; }
+
+stage() {
+  for folder in "$PACKAGE" "$RUNTIME"; do
+    [ ! -d "$folder" ] || (cd "$folder" && sha256sum --check --quiet SHA256SUMS) || fail "files in $folder are damaged"
+  done
+  # install.sh chose the build type that this machine can run.
+  form=compiled
+  [ "$(head -c 2 "$before")" != '#!' ] || form=script
+  [ -f "$PACKAGE/$form/fleet-updater" ] || fail "it has no $form build"
+  blame 'cannot copy its files; the disk may be full or read-only'
+  for folder in $DESTINATIONS; do mkdir "$folder/$NEXT"; done
+  stage_program "$PACKAGE/$form/fleet-updater" "$LIBRARY/fleet-updater-v$version"
+  candidate=$(staged "$LIBRARY/fleet-updater-v$version")
+  ln -s "$LIBRARY/fleet-updater-v$version" "$(staged "$LINK")"
+  deno=$DENO
+  if [ -f "$RUNTIME/deno" ] && [ -f "$DENO" ] && ! cmp -s "$RUNTIME/deno" "$DENO"; then
+    offered=$(deno_version "$RUNTIME/deno")
+    [ -n "$offered" ] || fail 'the Deno of harmony-fleet-runtime does not run'
+    if ! is_older "$offered" "$(deno_version "$DENO")"; then
+      stage_program "$RUNTIME/deno" "$DENO"
+      deno=$(staged "$DENO")
+    fi
+  fi
+  # The agent needs NATS to become READY, so it takes part only if something changes for it.
+  on_trial=$UPDATER
+  if [ "$deno" != "$DENO" ] || ! cmp -s "$PACKAGE/$AGENT" "$UNITS/$AGENT"; then
+    systemctl is-enabled --quiet "$AGENT" || fail "cannot test $AGENT: it is disabled"
+    on_trial="$UPDATER $AGENT"
+  fi
+  for unit in $on_trial; do cp "$PACKAGE/$unit" "$(staged "$UNITS/$unit")"; done
+  # shellcheck disable=SC2086 # a list of words
+  sync --file-system $DESTINATIONS
+}
+
+ask_candidate() { bounded env FLEET_DENO="$deno" "$candidate" "$@" >"$RUN/output" 2>&1; }
+
+# The candidate might write a journal or ledger that its predecessor cannot read.
+save_records() {
+  blame "cannot write to $STATE"
+  mkdir "$STATE/scratch"
+  for record in upgrade.json system-upgrade.json; do
+    [ ! -e "$RECORDS/$record" ] || cp -p "$RECORDS/$record" "$STATE/scratch"
+  done
+  sync --file-system "$STATE"
+  mv -T "$STATE/scratch" "$STATE/saved"
+  sync "$STATE"
+}
+
+begin_trial() {
+  blame 'its trial was interrupted'
+  echo "$on_trial" >"$RUN/trial"
+  mkdir -p "$TRIAL_UNITS"
+  for unit in $on_trial; do
+    {
+      sed "s|^ExecStart=$LINK |ExecStart=$candidate |" "$(staged "$UNITS/$unit")"
+      printf '\n[Service]\nEnvironment=FLEET_DENO=%s FLEET_UPDATER_TRIAL=%s\n' "$deno" "$RUN/trial"
+    } >"$TRIAL_UNITS/$unit"
+  done
+  systemctl daemon-reload
+  # The services have been waiting for this.
+  systemd-notify --ready --status="trying updater $version"
+}
+
+# ---- The trial ----
+
+require_running() {
+  [ "$(property "$1" ActiveState)/$(property "$1" NRestarts)" = active/0 ] || fail "$1 $2; see journalctl -u $1"
+}
+
+watch_trial() {
+  for unit in $on_trial; do
+    waited=0
+    while [ -n "$(property "$unit" Job)" ] && [ "$(property "$unit" NRestarts)" = 0 ] && [ "$waited" -lt "$READY_SECONDS" ]; do
+      sleep 1
+      waited=$((waited + 1))
+    done
+    require_running "$unit" 'did not start'
+  done
+  sleep "$SOAK_SECONDS"
+  # The exit code is about the device, which may be quarantined.
+  ask_candidate status --output json || :
+  for unit in $on_trial; do require_running "$unit" 'did not keep running'; done
+  grep -qF "\"updaterVersion\":\"$version\"" "$RUN/output" || fail 'it does not answer on its socket'
+  grep -q '"capabilities":\[[^]]*"AptFullUpgradeV1"' "$RUN/output" ||
+    fail 'it cannot upgrade the system, so no later package could replace it'
+}
+
+# ---- After the trial, or after the power cut that ended it ----
+
+# Each step is checked, because `set -e` does not apply where the caller handles failure.
+switch_over() {
+  for folder in $DESTINATIONS; do
+    for file in "$folder/$NEXT"/*; do
+      [ -e "$file" ] || [ -L "$file" ] || continue
+      # mv refuses two names of one file.
+      [ "$(stat -c %i "$file")" != "$(stat -c %i "$folder/${file##*/}" 2>/dev/null)" ] || continue
+      mv -fT "$file" "$folder/${file##*/}" || return
+    done
+    sync "$folder" || return
+  done
+  drop_records && mv -fT "$STATE/passed" "$STATE/accepted" && sync "$STATE"
+}
+
+# No upgrade starts during a trial, so to the previous updater the saved records look like a crash at boot.
+restore_records() {
+  [ -d "$STATE/saved" ] || return 0
+  # 4 means readable, but busy. An updater that is too old to have this command gets its records back too.
+  if ! { bounded "$LINK" check >/dev/null 2>&1 || [ $? = 4 ]; }; then
+    for record in upgrade.json system-upgrade.json; do
+      if [ ! -e "$STATE/saved/$record" ]; then
+        rm -f "$RECORDS/$record" || return
+      elif ! cmp -s "$STATE/saved/$record" "$RECORDS/$record"; then
+        ln -f "$STATE/saved/$record" "$STATE/record" && mv -fT "$STATE/record" "$RECORDS/$record" || return
+      fi
+    done
+    sync "$RECORDS" || return
+  fi
+  drop_records
+}
+
+# By rename, since a half-deleted copy would say that a record did not exist.
+drop_records() {
+  [ ! -d "$STATE/saved" ] || { mv -T "$STATE/saved" "$STATE/scratch" && sync "$STATE"; }
+}
+
+# Completes the switch if the trial was passed, and undoes the trial otherwise. Safe to repeat.
+settle() {
+  if [ -e "$STATE/passed" ]; then
+    switch_over && systemctl daemon-reload || return
+  else
+    restore_records || return
+  fi
+  for folder in $DESTINATIONS; do rm -rf "${folder:?}/$NEXT"; done
+  rm -rf "$STATE/scratch"
+}
+
+try() {
+  if [ "$(property "$UPDATER" ActiveState)" != inactive ] || [ -z "$(property "$UPDATER" Job)" ]; then
+    skip 'a packaged updater takes over only at boot'
+  fi
+  flock --nonblock 9 || skip 'install.sh is running'
+  settle
+  choose
+  stage
+  ask_candidate check || fail "its check exited with $?: $(tail -n 1 "$RUN/output" | cut -c 1-200)"
+  save_records
+  begin_trial
+  watch_trial
+  blame 'it passed its trial, but its files cannot be moved into place'
+  remember passed "$build"
+  settle
+  rm "$RUN/problem"
+  echo "updater $version has taken over from $selected"
+  # Keep one predecessor: a compiled updater takes 90 MiB.
+  [ "$before" = "$(readlink "$LINK")" ] ||
+    find "$LIBRARY" -maxdepth 1 -name 'fleet-updater-v*' ! -path "$before" ! -path "$(readlink "$LINK")" -delete
+}
+
+finish() {
+  # Whatever fails here, the services must start.
+  set +e
+  on_trial=$(cat "$RUN/trial" 2>/dev/null)
+  if [ -n "$on_trial" ]; then
+    flock --timeout 5 9
+    rm -f "$TRIAL_UNITS/$UPDATER" "$TRIAL_UNITS/$AGENT"
+    systemctl daemon-reload
+  fi
+  [ -e "$RUN/problem" ] || return 0
+  # The agent too, since each of its restarts would start the updater.
+  # shellcheck disable=SC2086 # a list of words
+  [ -z "$on_trial" ] || systemctl stop $on_trial
+  settle
+  report "$(cat "$RUN/problem")"
+  remember problem "$(cat "$RUN/problem")"
+  # The next system upgrade then reboots even if it has nothing to install.
+  [ ! -e "$RUN/retry" ] || touch /run/reboot-required
+  for unit in $on_trial; do systemctl restart --no-block "$unit"; done
+}
+
+# Shared with install.sh.
+exec 9>/run/harmony-fleet-setup.lock
+case ${1:-} in
+  try) try ;;
+  finish) finish ;;
+  *) echo 'usage: takeover.sh try|finish' >&2 && exit 64 ;;
+esac

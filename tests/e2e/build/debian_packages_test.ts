@@ -1,0 +1,45 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { buildDebianPackages, debianVersion } from "../../../build/debian_packages.ts";
+
+const ignore = !existsSync("/usr/bin/dpkg-deb");
+const sh = (cwd: string, script: string) => execFileSync("sh", ["-euc", script], { cwd, encoding: "utf8" }).trim();
+
+Deno.test("packages sort like their releases (needs dpkg)", { ignore }, () => {
+  const versions = ["1.2.0-rc.2", "1.2.0-rc.10", "1.2.0", "1.2.1+a-b", "1.10.0-a-b", "1.10.0"].map(debianVersion);
+  for (const [index, next] of versions.slice(1).entries()) {
+    sh("/", `dpkg --compare-versions ${versions[index]} lt ${next}`);
+  }
+});
+
+Deno.test("--deb makes reproducible packages that own nothing in service (needs dpkg)", { ignore }, async () => {
+  const root = await Deno.makeTempDir();
+  const folder = `${root}/release`;
+  try {
+    const build = `'${Deno.execPath()}' run --allow-all build/main.ts fleet-updater --format script --deb`;
+    sh(REPOSITORY_ROOT, `umask 077; ${build} --version 1.2.0-rc.1 --out '${folder}'`);
+    const [amd64, arm64] = ["amd64", "arm64"].map((arch) => `deb/harmony-fleet-updater_1.2.0~rc.1_${arch}.deb`);
+    assertEquals(sh(folder, "grep -o 'deb/.*' SHA256SUMS"), `${amd64}\n${arm64}`);
+    assertEquals(sh(folder, `dpkg-deb --field ${arm64} Architecture`), "arm64");
+    const listing = `dpkg-deb --contents ${amd64} | grep -v '^drwxr-xr-x root/root' | awk '{ print $1, $6 }'`;
+    assertEquals(sh(folder, listing).split("\n"), [
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/SHA256SUMS",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/VERSION",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-agent.service",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/fleet-updater.service",
+      "-rwxr-xr-x ./usr/lib/harmony-fleet-updater/script/fleet-updater",
+      "-rw-r--r-- ./usr/lib/harmony-fleet-updater/takeover.sh",
+      "-rw-r--r-- ./usr/lib/systemd/system/fleet-updater-takeover.service",
+      "lrwxrwxrwx ./usr/lib/systemd/system/multi-user.target.wants/fleet-updater-takeover.service",
+    ]);
+
+    sh(folder, "mkdir -p runtime/aarch64; echo deno >runtime/aarch64/deno");
+    const [, runtime] = await buildDebianPackages({ folder, version: "1.2.0-rc.1", arch: "aarch64" });
+    assertStringIncludes(sh(folder, `dpkg-deb --contents ${runtime}`), "./usr/lib/harmony-fleet-runtime/deno");
+    sh(folder, "sha256sum --check SHA256SUMS");
+  } finally {
+    await Deno.remove(root, { recursive: true });
+  }
+});
