@@ -12,6 +12,9 @@ import { fileURLToPath } from "node:url";
 /** The root of the repository. */
 export const REPOSITORY_ROOT: string = resolve(dirname(fileURLToPath(import.meta.url)), "..");
 
+/** Whether this is the demo in the npm package, which has no sources but the programs' bundles beside it. */
+export const IS_PACKAGED: boolean = import.meta.url.endsWith(".js");
+
 /** Where bundles are kept unless the caller says otherwise. */
 export const DEFAULT_CACHE_DIR: string = join(REPOSITORY_ROOT, ".tools", "bundles");
 
@@ -44,6 +47,7 @@ const running = new Map<string, Promise<string>>();
  * @throws {Error} when the program does not bundle; the message has what `deno bundle` printed.
  */
 export function bundleProgram(options: BundleOptions): Promise<string> {
+  if (IS_PACKAGED) return Deno.readTextFile(new URL(`${options.name}.js`, import.meta.url));
   const key = JSON.stringify(options);
   let pending = running.get(key);
   if (pending === undefined) {
@@ -106,7 +110,8 @@ async function runBundler(bundlerPath: string, entryPoint: string, cacheDir: str
   }
 }
 
-async function runDeno(denoPath: string, args: string[]): Promise<string> {
+/** Runs deno in the repository and returns its standard output. */
+export async function runDeno(denoPath: string, args: string[]): Promise<string> {
   const output = await new Deno.Command(denoPath, {
     args,
     cwd: REPOSITORY_ROOT,

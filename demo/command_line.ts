@@ -4,9 +4,13 @@
  * @module
  */
 import { parseArgs } from "node:util";
+import { IS_PACKAGED } from "../build/bundle.ts";
+
+/** What the user typed to start the demo. */
+export const DEMO_COMMAND = IS_PACKAGED ? "fleetctl demo" : "./dev demo";
 
 /** What `--help` prints. */
-export const HELP_TEXT = `usage: ./dev demo [--auth] [--keep] [--plain] [--kubernetes]
+export const HELP_TEXT = `usage: ${DEMO_COMMAND} [--auth] [--keep] [--plain] [--kubernetes]
 
 Runs a whole fleet on this machine: nats-server, an HTTPS artifact host, the operator, and five devices with an updater
 and an agent each. These are the real programs. The demo needs no root, takes under a minute and cleans up after itself.

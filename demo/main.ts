@@ -5,7 +5,8 @@
  */
 import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
 import { missingApiServer } from "../tests/kubernetes/api_server.ts";
-import { type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";
+import { findNatsServer } from "../tests/nats/find_nats_server.ts";
+import { DEMO_COMMAND, type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";
 import { runDemo } from "./run_demo.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";
 import { openScreen } from "./show/open_screen.ts";
@@ -41,6 +42,7 @@ async function run(
 ): Promise<number> {
   const missing = kubernetes ? missingApiServer() : null;
   if (missing !== null) throw new FleetError(`Cannot use --kubernetes: ${missing}`, { code: "E_USAGE" });
+  await findNatsServer();
   const stopping = new AbortController();
   const directory = await makeDemoDirectory();
   stopOnSignals(stopping, directory);
@@ -85,7 +87,7 @@ async function main(args: readonly string[]): Promise<number> {
       Deno.stdout.writeSync(new TextEncoder().encode(HELP_TEXT));
       return EXIT.ok;
     case "usage":
-      complain(`${invocation.problem}; see ./dev demo --help`);
+      complain(`${invocation.problem}; see ${DEMO_COMMAND} --help`);
       return EXIT.usage;
     case "run":
       try {

@@ -12,6 +12,7 @@ import { recoverCrash } from "./chapters/recover_crash.ts";
 import { checkNeverRetried, refuseBadReleases } from "./chapters/refuse_bad.ts";
 import { stopAtCanary } from "./chapters/stop_at_canary.ts";
 import { uniteFleet } from "./chapters/unite.ts";
+import { DEMO_COMMAND } from "./command_line.ts";
 import { figureLines, runFigures } from "./figures.ts";
 import { keepText } from "./keep_text.ts";
 import type { Screen } from "./show/screen.ts";
@@ -41,7 +42,7 @@ export interface DemoOptions {
  */
 export async function runDemo({ directory, screen, keep, auth, kubernetes, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
-  screen.lines("Harmony Fleet: a whole fleet on this machine. See ./dev demo --help for details.\n");
+  screen.lines(`Harmony Fleet: a whole fleet on this machine. See ${DEMO_COMMAND} --help for details.\n`);
   const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what), { auth, kubernetes });
   screen.activity(null);
   if (world.cluster) screen.lines(`Its resources are in the Kubernetes API server at ${world.cluster.server.url}.\n`);

@@ -15,6 +15,7 @@ import { addArtifact } from "./commands/artifact.ts";
 import { addCompletion } from "./commands/completion.ts";
 import { addDashboard } from "./commands/dashboard.ts";
 import { addDelete } from "./commands/delete.ts";
+import { addDemo } from "./commands/demo.ts";
 import { addDeployment } from "./commands/deployment.ts";
 import { addDescribe } from "./commands/describe.ts";
 import { addDevice } from "./commands/device.ts";
@@ -48,7 +49,7 @@ const COMMANDS = {
   "Change resources:": [addApply, addLabel, addDelete],
   "Work with one kind:": [addDevice, addRelease, addDeployment, addTask, addSchedule],
   "Set up and maintain:": [addArtifact, addNats, addExport, addImport],
-  "Other commands:": [addExplain, addCompletion, addVersion],
+  "Other commands:": [addDemo, addExplain, addCompletion, addVersion],
 };
 
 const DESCRIPTION = `Manage a fleet of devices. A fleet has these kinds of resources:

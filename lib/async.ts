@@ -38,8 +38,9 @@ export class WakeUp {
   /** Waits until the time is up, {@link wake} is called, or the signal aborts. Never rejects. */
   async pause(ms: number, signal: AbortSignal): Promise<void> {
     const waiting = new AbortController();
-    using _ = onAbort(signal, () => waiting.abort());
+    const listening = onAbort(signal, () => waiting.abort());
     await Promise.race([pause(this.#clock, ms, waiting.signal), this.#woken.promise]);
+    listening[Symbol.dispose]();
     this.#woken = Promise.withResolvers();
     waiting.abort();
   }

@@ -10,6 +10,7 @@ import { bounded } from "../contracts/formats.ts";
 import { LOG_FIELD_MAX_CHARS, LOG_STATES_MAX } from "../contracts/limits.ts";
 import { type Clock, systemClock } from "./deadline.ts";
 import { humanLine, jsonLine, loggable, withoutUrlLogin } from "./log_format.ts";
+import { IS_DENO } from "./runtime.ts";
 
 /** Levels, from least to most severe. */
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const;
@@ -82,6 +83,7 @@ const ENCODER = new TextEncoder();
 function standardErrorSink(line: string): void {
   const bytes = ENCODER.encode(`${line}\n`);
   try {
+    if (!IS_DENO) return void globalThis.process.stderr.write(bytes);
     for (let written = 0; written < bytes.byteLength;) written += Deno.stderr.writeSync(bytes.subarray(written));
   } catch {
     // Standard error is closed.
@@ -151,9 +153,10 @@ class CoreLogger implements Logger {
  */
 export function createLogger(options: LoggerOptions = {}): Logger {
   const { sink = standardErrorSink, level = "info", clock = systemClock, fields = {} } = options;
-  const terminal = options.sink === undefined && Deno.stderr.isTerminal();
+  const terminal = options.sink === undefined &&
+    (IS_DENO ? Deno.stderr.isTerminal() : globalThis.process.stderr.isTTY === true);
   const format = options.format ?? (terminal ? "human" : "json");
-  const colour = options.colour ?? (terminal && !Deno.noColor);
+  const colour = options.colour ?? (terminal && !(IS_DENO ? Deno.noColor : globalThis.process.env.NO_COLOR));
   const core: Core = {
     sink,
     render: format === "json" ? jsonLine : (...line) => humanLine(...line, colour),

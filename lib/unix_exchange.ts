@@ -10,6 +10,8 @@ import { errorText, FleetError, type RetryClass } from "../contracts/errors.ts";
 import { onAbort } from "./async.ts";
 import { type Clock, withDeadline } from "./deadline.ts";
 import { type ByteReader, readToEnd, writeAll } from "./byte_io.ts";
+import { errnoOf } from "./durable/file_system.ts";
+import { IS_DENO } from "./runtime.ts";
 
 /** Bounds of an {@link exchange}. */
 export interface ExchangeOptions {
@@ -23,26 +25,53 @@ export interface ExchangeOptions {
   readonly clock?: Clock;
 }
 
+type Connection = Pick<Deno.UnixConn, "read" | "write" | "closeWrite"> & Disposable;
+
 function socketError(code: string, message: string, retry: RetryClass, cause?: unknown): FleetError {
   return new FleetError(message, { code, retry, failureClass: "environment", cause });
 }
 
-async function connect(path: string): Promise<Deno.UnixConn> {
+async function connect(path: string): Promise<Connection> {
   try {
-    return await Deno.connect({ transport: "unix", path });
+    return await (IS_DENO ? Deno.connect({ transport: "unix", path }) : connectOnNode(path));
   } catch (error) {
     throw socketError("E_SOCKET_UNREACHABLE", `Cannot reach ${path}: ${errorText(error)}`, "transient", error);
   }
 }
 
+/** Loads `node:net` only here, so that the programs on a device need not hold it in memory. */
+async function connectOnNode(path: string): Promise<Connection> {
+  const socket = globalThis.process.getBuiltinModule("node:net").connect(path);
+  await new Promise((resolve, reject) => socket.once("connect", resolve).on("error", reject));
+  const chunks: AsyncIterator<Uint8Array, undefined> = socket[Symbol.asyncIterator]();
+  let unread: Uint8Array | undefined;
+  return {
+    async read(buffer) {
+      if (!unread?.length) unread = (await chunks.next()).value;
+      if (unread === undefined) return null;
+      const part = unread.subarray(0, buffer.length);
+      buffer.set(part);
+      unread = unread.subarray(part.length);
+      return part.length;
+    },
+    // Both only queue their work; the next read reports a failure.
+    async write(bytes) {
+      socket.write(bytes);
+      return bytes.length;
+    },
+    closeWrite: async () => void socket.end(),
+    [Symbol.dispose]: () => socket.destroy(),
+  };
+}
+
 /** Treats a reset as the end: it follows the response of a server that closed without reading the whole request. */
-function untilReset(connection: Deno.UnixConn): ByteReader {
+function untilReset(connection: Connection): ByteReader {
   return {
     async read(buffer) {
       try {
         return await connection.read(buffer);
       } catch (error) {
-        if (error instanceof Deno.errors.ConnectionReset) return null;
+        if (IS_DENO ? error instanceof Deno.errors.ConnectionReset : errnoOf(error) === "ECONNRESET") return null;
         throw error;
       }
     },
@@ -51,7 +80,7 @@ function untilReset(connection: Deno.UnixConn): ByteReader {
 
 /** A server may reject a request before reading all of it, so a failed write matters only if no response arrives. */
 async function converse(
-  connection: Deno.UnixConn,
+  connection: Connection,
   path: string,
   request: Uint8Array,
   maxBytes: number,
@@ -101,11 +130,16 @@ export async function exchange(path: string, document: unknown, options: Exchang
     throw socketError("E_SOCKET_TOO_LARGE", message, "permanent");
   }
   const response = await withDeadline(timeoutMs, `get a response from ${path}`, async (ending) => {
-    using connection = await connect(path);
-    ending.throwIfAborted();
+    const connection = await connect(path);
     // Only closing interrupts a pending read or write.
-    using _ = onAbort(ending, () => connection[Symbol.dispose]());
-    return await converse(connection, path, request, maxBytes);
+    const listening = onAbort(ending, () => connection[Symbol.dispose]());
+    try {
+      ending.throwIfAborted();
+      return await converse(connection, path, request, maxBytes);
+    } finally {
+      listening[Symbol.dispose]();
+      connection[Symbol.dispose]();
+    }
   }, defined({ code: "E_SOCKET_TIMEOUT", signal, clock }));
   try {
     return parseJson(response, { maxBytes });

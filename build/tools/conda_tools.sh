@@ -2,9 +2,12 @@
 # them those tests say why they are skipped.
 # shellcheck shell=bash
 
-# Programs that are used together, and their packages on conda-forge. They must run outside their conda environment.
+# Programs that are used together, and their packages on conda-forge. They must run outside their conda environment,
+# except Node, whose environment is kept for its shared libraries.
 readonly -A CONDA_TOOLS=(
   ['etcd kube-apiserver kubectl']='etcd=3.4.16 kubernetes-server=1.34.3 kubernetes-client=1.34.3'
+  [node22]='nodejs=22'
+  [node24]='nodejs=24'
 )
 
 # Whether every program of a group is in .tools/bin or PATH.
@@ -18,15 +21,25 @@ conda_tools_ready() {
   for programs in "${!CONDA_TOOLS[@]}"; do has_programs "$programs" || return 1; done
 }
 
+# Creates an environment; the other arguments are packages and options.
+conda_create() {
+  local prefix=$1 dir=$TEMP/conda
+  shift
+  rm -rf -- "$prefix"
+  CONDA_PKGS_DIRS=$dir/packages XDG_CACHE_HOME=$dir/cache MAMBA_REGISTER_ENVS=false micromamba create --yes --quiet \
+    --root-prefix "$dir/root" --prefix "$prefix" --override-channels --channel conda-forge "$@" >&2
+}
+
 install_from_conda() {
-  local programs=$1 dir=$TEMP/conda name packages
+  local programs=$1 name packages
   read -r -a packages <<<"${CONDA_TOOLS[$programs]}"
   say "installing $programs from conda-forge"
-  rm -rf -- "$dir"
-  CONDA_PKGS_DIRS=$dir/packages XDG_CACHE_HOME=$dir/cache MAMBA_REGISTER_ENVS=false micromamba create --yes --quiet \
-    --root-prefix "$dir/root" --prefix "$dir/env" --override-channels --channel conda-forge --no-deps \
-    "${packages[@]}" >&2 || return 1
-  for name in $programs; do publish "$(readlink -f -- "$dir/env/bin/$name")" "$name" || return 1; done
+  if [[ $programs == node[0-9]* ]]; then
+    conda_create "$TOOLS/$programs" "${packages[@]}" && publish_link "../$programs/bin/node" "$programs"
+    return
+  fi
+  conda_create "$TEMP/env" --no-deps "${packages[@]}" || return 1
+  for name in $programs; do publish "$(readlink -f -- "$TEMP/env/bin/$name")" "$name" || return 1; done
 }
 
 install_conda_tools() {

@@ -9,8 +9,8 @@ readonly -A DEBIAN_SERVERS=(
 # The package to take if none has the program's name.
 readonly -A DEBIAN_PACKAGES=([promtool]=prometheus [amtool]=prometheus-alertmanager)
 
-# One try: a machine that has no such package has none the next time either. `./dev clean` forgets it.
-debian_servers_ready() { [[ -e $TOOLS/debian-servers ]]; }
+# One try per list: a machine that has no such package has none the next time either. `./dev clean` forgets it.
+debian_servers_ready() { [[ -e $TOOLS/debian-servers && $(<"$TOOLS/debian-servers") == "${!DEBIAN_SERVERS[*]}" ]]; }
 
 server_runs() { "$1" --version >/dev/null 2>&1 || "$1" -v >/dev/null 2>&1; }
 
@@ -53,7 +53,7 @@ server_conf() {
 install_debian_servers() {
   local name found missing=() conf=''
   for name in "${!DEBIAN_SERVERS[@]}"; do
-    found=$(PATH=$PATH:/usr/sbin command -v "$name" || true)
+    found=$(PATH=$BIN:$PATH:/usr/sbin command -v "$name" || true)
     if [[ -n $found ]] && server_runs "$found"; then
       [[ $found == "$BIN/$name" ]] || publish_link "$(readlink -f -- "$found")" "$name"
     else
@@ -67,5 +67,5 @@ install_debian_servers() {
     [[ -n $conf ]] && unpack_server "$conf" "$name" && continue
     say "no $name here: the tests that need it will say so"
   done
-  : >"$TOOLS/debian-servers"
+  echo "${!DEBIAN_SERVERS[*]}" >"$TOOLS/debian-servers"
 }

@@ -152,7 +152,7 @@ export function fileSystemError(error: unknown, action: string): FleetError {
   const errno = errnoOf(error);
   if (errno !== undefined) return errnoError(errno, action, error);
   // A refused runtime permission carries no errno; to the caller it is the same as one refused by the kernel.
-  return errnoError(error instanceof Deno.errors.NotCapable ? "EACCES" : "UNKNOWN", action, error);
+  return errnoError(error instanceof Error && error.name === "NotCapable" ? "EACCES" : "UNKNOWN", action, error);
 }
 
 /**

@@ -1,8 +1,8 @@
 /**
  * The real file system behind the {@link LinkedFileSystem} port.
  *
- * It uses `node:fs` handles because only they offer `O_NOFOLLOW` and `fchmod`, which undoes the umask without resolving
- * the path again.
+ * It uses `node:fs`, which both runtimes have. Only its handles offer `O_NOFOLLOW` and `fchmod`, which undoes the umask
+ * without resolving the path again.
  *
  * @module
  */
@@ -154,7 +154,7 @@ export class OsFileSystem implements LinkedFileSystem {
         if (((await handle.stat()).mode & PERMISSION_BITS) !== mode) await handle.chmod(mode);
       } catch (error) {
         await handle.close();
-        await Deno.remove(path);
+        await fsPromises.unlink(path);
         throw error;
       }
       return new OsWritableFile(handle, path);
@@ -167,26 +167,26 @@ export class OsFileSystem implements LinkedFileSystem {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return attempt(`rename ${from} to ${to}`, () => Deno.rename(from, to));
+    return attempt(`rename ${from} to ${to}`, () => fsPromises.rename(from, to));
   }
 
   symlink(target: string, path: string): Promise<void> {
-    return attempt(`link ${path} to ${target}`, () => Deno.symlink(target, path));
+    return attempt(`link ${path} to ${target}`, () => fsPromises.symlink(target, path));
   }
 
   readLink(path: string): Promise<string | null> {
-    return attemptOrNull(`read link ${path}`, () => Deno.readLink(path));
+    return attemptOrNull(`read link ${path}`, () => fsPromises.readlink(path));
   }
 
   realPath(path: string): Promise<string | null> {
-    return attemptOrNull(`follow ${path}`, () => Deno.realPath(path));
+    return attemptOrNull(`follow ${path}`, () => fsPromises.realpath(path));
   }
 
   async remove(path: string): Promise<boolean> {
     const removed = await attemptOrNull(`remove ${path}`, async () => {
-      // Deno.remove would delete an empty directory too.
-      if ((await Deno.lstat(path)).isDirectory) throw errnoError("EISDIR", `remove ${path}`);
-      await Deno.remove(path);
+      // Deno's unlink may delete an empty directory too.
+      if ((await fsPromises.lstat(path)).isDirectory()) throw errnoError("EISDIR", `remove ${path}`);
+      await fsPromises.unlink(path);
       return true;
     });
     return removed ?? false;
@@ -203,16 +203,12 @@ export class OsFileSystem implements LinkedFileSystem {
     });
   }
 
-  makeDirectory(path: string, mode: number): Promise<void> {
-    return attempt(`make directory ${path}`, () => Deno.mkdir(path, { recursive: true, mode }));
+  async makeDirectory(path: string, mode: number): Promise<void> {
+    await attempt(`make directory ${path}`, () => fsPromises.mkdir(path, { recursive: true, mode }));
   }
 
   async list(path: string): Promise<string[]> {
-    return await attemptOrNull(`list ${path}`, async () => {
-      const names: string[] = [];
-      for await (const entry of Deno.readDir(path)) names.push(entry.name);
-      return names;
-    }) ?? [];
+    return await attemptOrNull(`list ${path}`, () => fsPromises.readdir(path)) ?? [];
   }
 
   stat(path: string): Promise<EntryInfo | null> {

@@ -4,6 +4,7 @@
  * @module
  */
 import { LOCK_TRIES_MAX } from "../../contracts/limits.ts";
+import { requireDeno } from "../runtime.ts";
 import { errnoError, errnoOf, fileSystemError } from "./file_system.ts";
 
 /** A held lock. */
@@ -42,14 +43,15 @@ async function openLockFile(path: string): Promise<Deno.FsFile> {
 }
 
 /**
- * Takes a lock without waiting.
+ * Deno only: takes a lock without waiting.
  *
  * @param path The lock file, created with mode 0600 when missing; its directory must exist. On a read-only disk it must
  * exist, too
  * @returns the lock, or null when another holder has it
- * @throws {FleetError} `E_FS_*` when the file cannot be opened or locked
+ * @throws {FleetError} `E_FS_*` when the file cannot be opened or locked; `E_NEEDS_DENO`
  */
 export async function acquireLock(path: string): Promise<ProcessLock | null> {
+  requireDeno(`lock ${path}`, "flock(2)");
   try {
     for (let tries = 0; tries < LOCK_TRIES_MAX; tries++) {
       const file = await openLockFile(path);

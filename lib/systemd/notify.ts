@@ -15,6 +15,7 @@ import {
 } from "../../contracts/limits.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
+import { requireDeno } from "../runtime.ts";
 import {
   decodeNotification,
   encodeNotification,
@@ -22,6 +23,8 @@ import {
   notifySocketPath,
   openDatagram,
 } from "./notification.ts";
+
+const DATAGRAMS = "Unix datagram sockets";
 
 /** Reports to this process's supervisor. */
 export interface Notifier {
@@ -103,12 +106,12 @@ class SocketNotifier implements Notifier {
 
   async #untilReady(sent: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
     const abandoned = Promise.withResolvers<never>();
-    using _ = onAbort(signal, () => {
+    const listening = onAbort(signal, () => {
       this.#readyWanted = false;
       this.#next = withoutReady(this.#next);
       abandoned.reject(signal?.reason);
     });
-    await Promise.race([sent, abandoned.promise]);
+    await Promise.race([sent, abandoned.promise]).finally(() => listening[Symbol.dispose]());
   }
 
   async #briefly(sent: Promise<void>): Promise<void> {
@@ -165,13 +168,14 @@ class SocketNotifier implements Notifier {
 }
 
 /**
- * Creates a notifier.
+ * Deno only: creates a notifier.
  *
  * @param options Address, process, clock
  * @throws {FleetError} `E_NOTIFY_ADDRESS` for an address that is neither a path nor an abstract name;
- * `E_NOTIFY_UNSUPPORTED` when the runtime cannot send datagrams
+ * `E_NOTIFY_UNSUPPORTED` when the runtime cannot send datagrams; `E_NEEDS_DENO`
  */
 export function createNotifier(options: NotifierOptions = {}): Notifier {
+  requireDeno("notify the supervisor", DATAGRAMS);
   const { address = "", mainPid = Deno.pid, clock = systemClock } = options;
   if (address === "") return silentNotifier;
   const path = notifySocketPath(address);
@@ -181,11 +185,12 @@ export function createNotifier(options: NotifierOptions = {}): Notifier {
 }
 
 /**
- * Creates this process's notifier and unsets `NOTIFY_SOCKET`, so that children cannot report on its behalf.
+ * Deno only: creates this process's notifier and unsets `NOTIFY_SOCKET`, so that children cannot report on its behalf.
  *
  * @throws {FleetError} as {@link createNotifier} does
  */
 export function notifierFromEnvironment(): Notifier {
+  requireDeno("notify the supervisor", DATAGRAMS);
   const address = Deno.env.get("NOTIFY_SOCKET");
   Deno.env.delete("NOTIFY_SOCKET");
   return createNotifier({ address });
@@ -252,14 +257,15 @@ function removeSocket(path: string): void {
 }
 
 /**
- * Listens for notifications, replacing any socket already at the path. The caller must hold a lock that excludes other
- * listeners.
+ * Deno only: listens for notifications, replacing any socket already at the path. The caller must hold a lock that
+ * excludes other listeners.
  *
  * @param address An absolute path, or `@name`
  * @param options Mode of the socket
- * @throws {FleetError} `E_NOTIFY_ADDRESS`, `E_NOTIFY_UNSUPPORTED`, `E_NOTIFY_SOCKET`
+ * @throws {FleetError} `E_NOTIFY_ADDRESS`, `E_NOTIFY_UNSUPPORTED`, `E_NOTIFY_SOCKET`, `E_NEEDS_DENO`
  */
 export function listenNotifications(address: string, options: NotifyReceiverOptions = {}): NotifyReceiver {
+  requireDeno("listen for notifications", DATAGRAMS);
   const path = notifySocketPath(address);
   const named = !path.startsWith("\0");
   try {

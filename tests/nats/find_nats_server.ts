@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { FleetError } from "../../contracts/errors.ts";
 
 const TOOLS_BINARY = new URL("../../.tools/bin/nats-server", import.meta.url).pathname;
 
@@ -17,14 +18,20 @@ async function isFile(path: string): Promise<boolean> {
 /**
  * Finds the program: `HARMONY_NATS_SERVER`, then the one that `./dev` keeps, then `PATH`.
  *
- * @throws {Error} when there is none; the message says how to get one
+ * @throws {FleetError} when there is none; the message says how to get one
  */
 export async function findNatsServer(): Promise<string> {
   const configured = Deno.env.get("HARMONY_NATS_SERVER");
   if (configured !== undefined && configured !== "") return configured;
   const folders = (Deno.env.get("PATH") ?? "").split(":").filter((folder) => folder !== "");
+  // Debian installs it outside an ordinary user's PATH.
+  folders.push("/usr/sbin");
   for (const candidate of [TOOLS_BINARY, ...folders.map((folder) => `${folder}/nats-server`)]) {
     if (await isFile(candidate)) return candidate;
   }
-  throw new Error("Cannot find nats-server: run ./dev once, or set HARMONY_NATS_SERVER to a version 2.10 or newer");
+  throw new FleetError(
+    "Cannot find nats-server: install 2.10 or newer (apt install nats-server on Debian 13, or from " +
+      "https://github.com/nats-io/nats-server/releases) and put it in PATH, or set HARMONY_NATS_SERVER to its path",
+    { code: "E_NO_NATS_SERVER" },
+  );
 }

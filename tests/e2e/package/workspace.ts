@@ -1,0 +1,72 @@
+/**
+ * A temporary folder with a Git repository of this tree, its tarball, and the caches of npm and deno.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import { createHash } from "node:crypto";
+import { cpSync, existsSync } from "node:fs";
+import { join } from "node:path";
+import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+import { buildPackage } from "../../../build/package.ts";
+import manifest from "../../../package.json" with { type: "json" };
+
+export class Workspace implements Disposable {
+  readonly root = Deno.makeTempDirSync({ prefix: "package-" });
+  readonly repository = join(this.root, "repository");
+  readonly tarball = join(this.repository, `nationtech-harmony-fleet-${manifest.version}.tgz`);
+  readonly env = {
+    NO_COLOR: "1",
+    DENO_DIR: join(this.root, "deno-cache"),
+    npm_config_cache: join(this.root, "npm-cache"),
+    npm_config_prefer_offline: "true",
+    npm_config_audit: "false",
+    npm_config_update_notifier: "false",
+  };
+
+  /** Copies the tree instead of cloning it, so that uncommitted changes are tested too. */
+  async pack(): Promise<void> {
+    const listed = await this.run(REPOSITORY_ROOT, "git", "ls-files", "--cached", "--others", "--exclude-standard");
+    for (const path of listed.split("\n")) {
+      if (existsSync(join(REPOSITORY_ROOT, path))) cpSync(join(REPOSITORY_ROOT, path), join(this.repository, path));
+    }
+    const git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgSign=false"];
+    for (const args of [["init"], ["add", "."], ["commit", "-m", "Tree"]]) {
+      await this.run(this.repository, ...git, ...args);
+    }
+    await buildPackage(join(this.repository, "dist", "package"));
+    // Before version 11, npm runs `prepare` despite --ignore-scripts, which would need the network.
+    await this.run(this.repository, "npm", "pack", "--ignore-scripts", "--script-shell=true");
+  }
+
+  /** A new folder with only these files. */
+  folder(files: Readonly<Record<string, string>> = {}): string {
+    const folder = Deno.makeTempDirSync({ dir: this.root });
+    for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(join(folder, name), text);
+    return folder;
+  }
+
+  /** Returns the trimmed output. Rejects with the error output if the command fails. */
+  async run(cwd: string, ...[program = "", ...args]: string[]): Promise<string> {
+    const { code, stdout, stderr } = await new Deno.Command(program, { args, cwd, env: this.env, stdin: "null" })
+      .output();
+    assert(code === 0, `${program} ${args.join(" ")} exited with ${code}: ${new TextDecoder().decode(stderr)}`);
+    return new TextDecoder().decode(stdout).trim();
+  }
+
+  /** An npm registry on loopback that has only the tarball. */
+  serveTarball(): Deno.HttpServer<Deno.NetAddr> {
+    const bytes = Deno.readFileSync(this.tarball);
+    const integrity = `sha512-${createHash("sha512").update(bytes).digest("base64")}`;
+    const { name, version } = manifest;
+    return Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, ({ url }) => {
+      if (url.endsWith(".tgz")) return new Response(bytes);
+      const dist = { tarball: new URL("/package.tgz", url), integrity };
+      return Response.json({ name, "dist-tags": { latest: version }, versions: { [version]: { ...manifest, dist } } });
+    });
+  }
+
+  [Symbol.dispose](): void {
+    Deno.removeSync(this.root, { recursive: true });
+  }
+}
