@@ -72,7 +72,7 @@ for (const [name, from] of [["", url], ["-oci", reference]] as const) {
     ours.targetPath,
   ]);
   const figure = `fetch-install-100mib${name}-memory-growth`;
-  writeNote({ kind: "measure", figure, unit: "MiB", ours: Number(growthMib), theirs: null });
+  writeNote({ kind: "measure", figure, unit: "MiB", ours: parseFloat(growthMib), theirs: null });
   writeNote({ kind: "aim", figure, aim: { maxOurs: MEMORY_GROWTH_MAX_MIB } });
 }
 

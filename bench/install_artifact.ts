@@ -1,6 +1,6 @@
 /**
  * Ours of the comparison of fetch and install; as a program it does so once, in the heap that the updater has, and
- * prints what that took of memory over idle, in MiB.
+ * prints what that took of memory over idle, in MiB, and of time, in ms.
  *
  * usage: install_artifact.ts URL CA_FILE SHA256 TARGET
  *
@@ -38,14 +38,17 @@ export async function installArtifact({ url, caFile, sha256, targetPath }: Insta
   };
   const context = { fs: osFileSystem, fetcher: artifactFetcher({ arch: Deno.build.arch, caFile }), clock: systemClock };
   const { how } = await prepareCandidate(context, attempt, targetPath, new AbortController().signal);
-  if (how !== "fetched") throw new Error(`Cannot measure the installation: the artifact was ${how}`);
+  if (how === "reused" || how === "resumed") {
+    throw new Error(`Cannot measure the installation: the artifact was ${how}`);
+  }
 }
 
 if (import.meta.main) {
   const [url = "", caFile = "", sha256 = "", targetPath = ""] = Deno.args;
   forgetPeak();
   const { residentMib } = readMemory();
+  const startMs = performance.now();
   await installArtifact({ url, caFile, sha256, targetPath });
   const growthMib = readMemory().peakMib - residentMib;
-  Deno.stdout.writeSync(new TextEncoder().encode(`${growthMib}\n`));
+  Deno.stdout.writeSync(new TextEncoder().encode(`${growthMib} ${performance.now() - startMs}\n`));
 }

@@ -8,6 +8,7 @@ import { REPOSITORY_ROOT } from "../build/bundle.ts";
 import { sourcePaths } from "../build/source_tree.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "./bench_directory.ts";
 import { runRound } from "./bench_round.ts";
+import { benchDelta } from "./delta/command.ts";
 import { figuresOf, type Round } from "./figures.ts";
 import { benchFleet } from "./fleet/command.ts";
 import { describeMachine, loadPerProcessor } from "./machine.ts";
@@ -15,6 +16,7 @@ import { renderJson, renderTable } from "./render_figures.ts";
 
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
+       ./dev bench delta              delta downloads, next to zsync, casync and desync if they are installed
 
   NAME         benchmarks to run, as --list names them; default: all of them
   --rounds N   processes that run each of them, an odd number; default: 3
@@ -121,6 +123,7 @@ function complain(text: string): void {
 async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
+  if (args.join() === "delta") return await benchDelta(write);
   const request = parseBenchArgs(args, benchNames(await sourcePaths(REPOSITORY_ROOT)));
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
   if (request.listOnly) return write(request.names.map((name) => `${name}\n`).join("")), 0;

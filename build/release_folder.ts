@@ -9,6 +9,7 @@ import { type Architecture, ARCHITECTURES } from "../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
 import { digestFile } from "../lib/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
+import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
@@ -145,6 +146,10 @@ async function finish(
   await Deno.chmod(outPath, 0o755);
   const run = await runOnce();
   const sha256 = await digestOf(outPath);
+  if (program === "fleet-agent" && form === "compiled") {
+    const index = await encodeBlockIndex(await osFileSystem.readChunks(outPath) ?? [], sha256);
+    await Deno.writeFile(outPath + BLOCK_INDEX_SUFFIX, index);
+  }
   const path = relative(folder, outPath);
   write(`${path.padEnd(28)} ${version}  ${(sizeBytes / MIB).toFixed(1).padStart(5)} MiB  ${run}`);
   return { program, form, architectures, path, sizeBytes, sha256, run };

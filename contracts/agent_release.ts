@@ -132,6 +132,7 @@ export const agentReleaseStatus: Decoder<AgentReleaseStatus> = object({
       UPDATER_VERSIONS_MAX,
     )),
   ),
+  downloadedBytes: described("Bytes that the targets downloaded in their latest attempts.", optional(integer(0))),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   rollout: described("The canaries' progress, and what holds the release.", optional(rolloutStatus)),
   conditions: optional(conditions),
@@ -153,6 +154,7 @@ export type AgentReleaseStatus = {
   readonly rollout?: RolloutStatus;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
+  readonly downloadedBytes?: number;
 };
 
 /** A stored release. */

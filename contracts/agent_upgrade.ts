@@ -227,6 +227,7 @@ export const agentUpgradeStatusShape: Decoder<AgentUpgradeStatus> = object({
   startedAt: instant,
   updatedAt: instant,
   drainMs: optional(integer(0)),
+  downloadedBytes: optional(integer(0)),
   bootId: optional(shortText),
   invocationId: optional(shortText),
   journalUnit: optional(shortText),
@@ -263,6 +264,8 @@ export type AgentUpgradeStatus = {
   readonly journalUnit?: string;
   readonly transitions: PhaseTransition[];
   readonly postMortem?: PostMortem;
+  /** Bytes that the attempt downloaded, without headers; known once its preparation has ended. */
+  readonly downloadedBytes?: number;
 };
 
 /** Decodes the status of an attempt, as the updater reports it and the agent mirrors it into NATS. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { UPGRADE_PHASES, type UpgradePhase } from "./agent_upgrade.ts";
-import { type Decoder, flag, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { type WorkloadSupport, workloadSupport } from "./device.ts";
 import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import {
@@ -77,6 +77,7 @@ export const deviceUpgrade: Decoder<DeviceUpgrade> = object({
   reason: described("Why it is in this phase.", optional(reason)),
   failureClass: described("What kind of failure it was.", optional(oneOf(FAILURE_CLASSES))),
   error: described("What went wrong.", optional(detail)),
+  downloadedBytes: described("How many bytes it downloaded.", optional(integer(0))),
   startedAt: described("When it started.", instant),
   updatedAt: described("When it last changed.", instant),
 });
@@ -93,6 +94,7 @@ export type DeviceUpgrade = {
   readonly error?: string;
   readonly startedAt: string;
   readonly updatedAt: string;
+  readonly downloadedBytes?: number;
 };
 
 /** Decodes an earlier failure of a device. */

@@ -23,6 +23,27 @@ export const FETCH_STARTS_MAX = 3;
  */
 export const LAST_MODIFIED_SETTLED_MS: number = MINUTE_MS;
 
+// ---- Delta downloads ----
+
+/** Size of a block in a block index, in bytes. Part of the format; an agent's index then has 11 KiB. */
+export const DELTA_BLOCK_BYTES = 32 * KIB;
+/** Smallest saving that is worth an index or the search of another binary, in bytes. Script builds are below it. */
+export const DELTA_MIN_BYTES: number = MIB;
+/** Buffer size of a delta download, in bytes: it has several sources, and must fit in a whole download's memory. */
+export const DELTA_CHUNK_BYTES = 256 * KIB;
+/** Installed binaries that are searched for blocks: each takes seconds to read from an SD card. */
+export const DELTA_SEEDS_MAX = 3;
+/** Ranges that one delta download requests: each costs a round trip. */
+export const DELTA_RANGES_MAX = 32;
+/** Largest share of an artifact that is downloaded in ranges, in percent: the most that a wrong index can waste. */
+export const DELTA_DOWNLOAD_MAX_PERCENT = 50;
+/** Share of a download's time that its index may take, in percent: enough to outlast one stalled connection. */
+export const DELTA_INDEX_TIME_PERCENT = 20;
+/** Maximum delay before an index is requested again, in ms: some hosts answer a missing file with an error page. */
+export const DELTA_INDEX_RETRY_MAX_MS = 2 * SECOND_MS;
+/** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */
+export const DOWNLOAD_COUNTED_MAX_BYTES = 4_096 * MIB;
+
 // ---- OCI registries ----
 
 /** Maximum size of an OCI manifest or index, in bytes; an agent's is about 1 KB. */

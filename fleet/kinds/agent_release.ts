@@ -250,7 +250,8 @@ function rolloutFields({ spec: { maxInFlight, soakSeconds }, status }: AgentRele
     AllAtOnce: "none",
     Unguarded: "none, and no brake: an earlier operator began this rollout",
   };
-  return [["Canaries", rule && texts[rule]], ["Max in flight", maxInFlight?.toString()]];
+  const downloaded = status?.downloadedBytes === undefined ? undefined : byteSize(status.downloadedBytes);
+  return [["Canaries", rule && texts[rule]], ["Max in flight", maxInFlight?.toString()], ["Downloaded", downloaded]];
 }
 
 /** The short form of a description, for `fleetctl release status`. */

@@ -50,7 +50,7 @@ function agentUpgradeBlocks(details: DeviceDetails): Block[] {
   const waiting: Field = ["Waiting", unansweredIntent(details)];
   if (upgradeStatus.kind === "absent") return [{ fields: [waiting] }];
   const status = upgradeStatus.value;
-  const { attemptId, rejectedRevision, drainMs, journalUnit, invocationId, postMortem } = status;
+  const { attemptId, rejectedRevision, downloadedBytes, drainMs, journalUnit, invocationId, postMortem } = status;
   const invocation = invocationId === undefined ? "" : ` _SYSTEMD_INVOCATION_ID=${invocationId}`;
   const fields: Field[] = [
     phaseField(status),
@@ -58,6 +58,7 @@ function agentUpgradeBlocks(details: DeviceDetails): Block[] {
     ["Attempt", attemptId ?? (rejectedRevision === undefined ? undefined : `intent at revision ${rejectedRevision}`)],
     ["Started", instantWithAge(status.startedAt, nowMs)],
     ["Updated", instantWithAge(status.updatedAt, nowMs)],
+    ["Downloaded", downloadedBytes === undefined ? undefined : byteSize(downloadedBytes)],
     ["Drained in", drainMs === undefined ? undefined : duration(drainMs)],
     ["Detail", status.detail || undefined],
     ["Error", toned(status.error, "bad")],

@@ -5,7 +5,7 @@
  */
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
-import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import { DOWNLOAD_COUNTED_MAX_BYTES, UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
@@ -90,6 +90,7 @@ interface Contribution {
   readonly tied: readonly string[];
   readonly updater: string | undefined;
   readonly isUpdaterTooOld: boolean;
+  readonly downloadedBytes: number;
 }
 
 interface Tally {
@@ -97,6 +98,7 @@ interface Tally {
   targets: number;
   /** Devices for which this release is tied. */
   ties: number;
+  downloadedBytes: number;
   readonly errors: LatestErrors;
   /** Targets by updater version. */
   readonly updaters: Map<string, number>;
@@ -145,6 +147,11 @@ export class ReleaseCounts {
     return this.#tallies.get(release)?.ties ?? 0;
   }
 
+  /** The total over the targets whose latest attempt was for this release. */
+  downloadedBytesOf(release: string): number {
+    return this.#tallies.get(release)?.downloadedBytes ?? 0;
+  }
+
   latestErrorOf(release: string): LatestError | null {
     return this.#tallies.get(release)?.errors.latest ?? null;
   }
@@ -158,6 +165,7 @@ export class ReleaseCounts {
     if (release === undefined || state === undefined) return;
     const tally = this.#tally(release);
     tally.targets += by;
+    tally.downloadedBytes += by * contribution.downloadedBytes;
     tally.counts[state] += by;
     if (contribution.isUpdaterTooOld) tally.updaterTooOld += by;
     if (updater !== undefined) {
@@ -175,6 +183,7 @@ export class ReleaseCounts {
         counts: zeroes(),
         targets: 0,
         ties: 0,
+        downloadedBytes: 0,
         errors: new LatestErrors(),
         updaters: new Map(),
         updaterTooOld: 0,
@@ -198,6 +207,7 @@ function zeroes(): Record<TargetState, number> {
 function contributionOf(status: DeviceStatus): Contribution {
   const state = targetState(status);
   const failing = state !== undefined && FAILING_STATES.has(state);
+  const attempt = status.upgrade?.releaseName === status.desiredRelease ? status.upgrade : undefined;
   return {
     release: status.desiredRelease,
     state,
@@ -206,6 +216,7 @@ function contributionOf(status: DeviceStatus): Contribution {
     tied: status.tiedReleases ?? NOTHING,
     updater: status.updaterVersion,
     isUpdaterTooOld: needsNewerUpdater(status),
+    downloadedBytes: Math.min(attempt?.downloadedBytes ?? 0, DOWNLOAD_COUNTED_MAX_BYTES),
   };
 }
 
@@ -213,5 +224,6 @@ function sameContribution(a: Contribution | undefined, b: Contribution | undefin
   if (a === undefined || b === undefined) return a === b;
   return a.release === b.release && a.state === b.state && a.error === b.error && a.at === b.at &&
     a.updater === b.updater && a.isUpdaterTooOld === b.isUpdaterTooOld &&
+    a.downloadedBytes === b.downloadedBytes &&
     a.tied.length === b.tied.length && a.tied.every((name, index) => name === b.tied[index]);
 }

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import { DOWNLOAD_COUNTED_MAX_BYTES, UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import type { DesiredReason } from "./attempt.ts";
 import { ReleaseCounts, TARGET_STATES, type TargetState, targetState } from "./release_counts.ts";
 
@@ -130,4 +130,16 @@ Deno.test("updater versions are counted, the most common first, up to the limit"
     counts.set(`e${count}`, status("Pending", { updaterVersion: `3.0.${count}` }));
     assertEquals(counts.updatersOf("r").updaters?.length, Math.min(count, UPDATER_VERSIONS_MAX));
   }
+});
+
+Deno.test("downloaded bytes are summed over the latest attempts for the release", () => {
+  const counts = new ReleaseCounts();
+  const report = (id: string, releaseName: string, downloadedBytes: number) => {
+    const upgrade = { phase: "complete", releaseName, downloadedBytes, startedAt: AT(0), updatedAt: AT(0) } as const;
+    counts.set(id, status("UpToDate", { upgrade }));
+    return counts.downloadedBytesOf("r");
+  };
+  assertEquals([report("d1", "r", 5), report("d2", "r", 7), report("d3", "older", 9)], [5, 12, 12]);
+  assertEquals(report("d1", "r", Number.MAX_SAFE_INTEGER), DOWNLOAD_COUNTED_MAX_BYTES + 7);
+  assertEquals(report("d1", "r", 1), 8);
 });

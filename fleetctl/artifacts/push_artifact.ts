@@ -7,7 +7,7 @@
  * @module
  */
 import { sha256Hex } from "../../contracts/digest.ts";
-import { FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
 import {
   FLEETCTL_REPEAT_MAX_MS,
   OCI_MANIFEST_MAX_BYTES,
@@ -29,9 +29,9 @@ import {
   withRetries,
 } from "../../lib/http/fetch_run.ts";
 import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
-import { redirectTarget, RegistrySession } from "../../lib/oci/registry_session.ts";
+import { redirectTarget, referrersTag, RegistrySession } from "../../lib/oci/registry_session.ts";
 import type { Report } from "../render/terminal.ts";
-import type { PushDocument, PushPlan } from "./push_plan.ts";
+import { type PushDocument, type PushPlan, type PushReferrer, withReferrer } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
 
 /** A device's fetch behaviour, with shorter retry delays because a person is waiting. */
@@ -46,6 +46,8 @@ export interface PushResult {
   readonly sent: ReadonlySet<string>;
   /** Whether the tag already pointed to it. */
   readonly unchanged: boolean;
+  /** Why a block index could not be stored. The artifact works without it. */
+  readonly indexProblem?: string;
 }
 
 interface PushOptions {
@@ -98,7 +100,14 @@ export async function pushArtifact(
     const problem = `the tag points to ${stored.digest}, not ${plan.top.digest}: someone else is pushing to it`;
     throw fetchError(run, "E_FETCH_MANIFEST", problem, "policy");
   }
-  return { digest: stored.digest, sent, unchanged };
+  const result = { digest: stored.digest, sent, unchanged };
+  try {
+    for (const referrer of plan.referrers) await withRetries(run, () => uploader.referrer(referrer));
+  } catch (error) {
+    if (signal.aborted) throw error;
+    return { ...result, indexProblem: errorText(error) };
+  }
+  return result;
 }
 
 /** Receives the number of bytes uploaded so far. */
@@ -153,6 +162,16 @@ class Uploader {
   async manifest(document: PushDocument, name: string): Promise<void> {
     const answer = await this.#putManifest(document, name);
     if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
+  }
+
+  /** Attaches a block index. Unless the registry confirms the subject, its clients maintain the list of referrers. */
+  async referrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
+    await this.blob(blob);
+    const answer = await this.#putManifest(manifest, manifest.digest);
+    if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
+    if (answer.headers.has("oci-subject")) return;
+    const tag = referrersTag(subjectDigest);
+    await this.manifest(withReferrer(await this.tagged(tag), manifest), tag);
   }
 
   /** Checks that the registry accepts the agent media types, which it would otherwise reveal only after the upload. */

@@ -6,7 +6,7 @@
 import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
@@ -17,8 +17,10 @@ import {
   OCI_INDEX_TYPE,
   OCI_MANIFEST_TYPE,
   type OciDescriptor,
+  ociDocument,
 } from "../../contracts/oci_artifact.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { digestFile } from "../../lib/sha256_stream.ts";
 import { type ArtifactKind, artifactKind } from "./artifact_kind.ts";
 
@@ -28,6 +30,8 @@ export interface PushFile {
   readonly sha256: string;
   /** Null when no device could run it. */
   readonly kind: ArtifactKind | null;
+  /** Absent if the file is too small to need one. */
+  readonly blockIndex?: Uint8Array<ArrayBuffer>;
 }
 
 export interface PushDocument {
@@ -43,7 +47,15 @@ interface PushAgent {
   readonly file: PushFile;
 }
 
+/** A block index, and the manifest that attaches it to an agent's manifest. */
+export interface PushReferrer {
+  readonly subjectDigest: string;
+  readonly manifest: PushDocument;
+  readonly blob: PushDocument;
+}
+
 export interface PushPlan {
+  readonly referrers: readonly PushReferrer[];
   readonly agents: readonly PushAgent[];
   /** The empty configuration blob. */
   readonly empty: PushDocument;
@@ -66,6 +78,34 @@ function documentOf(mediaType: string, value: unknown): PushDocument {
 
 function descriptorOf({ mediaType, digest, bytes }: PushDocument): OciDescriptor {
   return { mediaType, digest, size: bytes.byteLength };
+}
+
+function referrerOf(subject: PushDocument, bytes: Uint8Array<ArrayBuffer>, config: OciDescriptor): PushReferrer {
+  const blob = { mediaType: BLOCK_INDEX_TYPE, digest: `sha256:${sha256Hex(bytes)}`, bytes };
+  const manifest = documentOf(OCI_MANIFEST_TYPE, {
+    schemaVersion: 2,
+    mediaType: OCI_MANIFEST_TYPE,
+    artifactType: BLOCK_INDEX_TYPE,
+    config,
+    layers: [descriptorOf(blob)],
+    subject: descriptorOf(subject),
+  });
+  return { subjectDigest: subject.digest, manifest, blob };
+}
+
+/**
+ * Adds a block index to the list under a referrers tag. Other entries, such as signatures, stay as they are.
+ *
+ * @throws if the tag holds something other than an OCI index
+ */
+export function withReferrer(stored: Uint8Array | null, manifest: PushDocument): PushDocument {
+  const list: { manifests: OciDescriptor[] } = stored === null
+    ? { schemaVersion: 2, mediaType: OCI_INDEX_TYPE, manifests: [] }
+    : JSON.parse(new TextDecoder().decode(stored));
+  if (ociDocument(list, OCI_INDEX_TYPE).kind !== "index") throw usage("its referrers tag is not an OCI index");
+  const isListed = list.manifests.some(({ digest }) => digest === manifest.digest);
+  if (!isListed) list.manifests.push({ ...descriptorOf(manifest), artifactType: BLOCK_INDEX_TYPE });
+  return documentOf(OCI_INDEX_TYPE, list);
 }
 
 function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] {
@@ -112,13 +152,16 @@ export function pushPlan(files: readonly PushFile[], version: string, arches: re
   });
   const built = agents.map(({ arch, form, file }) => ({
     arch,
+    index: file.blockIndex,
     manifest: documentOf(OCI_MANIFEST_TYPE, agentManifest({ version, arch, form, ...file }, config)),
   }));
   const manifests = built.map(({ manifest }) => manifest);
+  const referrers = built.flatMap(({ manifest, index }) => index ? [referrerOf(manifest, index, config)] : []);
+  const common = { agents, empty, sample, referrers };
   const [only] = manifests;
-  if (only !== undefined && manifests.length === 1) return { agents, empty, sample, manifests: [], top: only };
+  if (only !== undefined && manifests.length === 1) return { ...common, manifests: [], top: only };
   const entries = built.map(({ arch, manifest }) => [arch, descriptorOf(manifest)] as const);
-  return { agents, empty, sample, manifests, top: documentOf(OCI_INDEX_TYPE, agentIndex(entries)) };
+  return { ...common, manifests, top: documentOf(OCI_INDEX_TYPE, agentIndex(entries)) };
 }
 
 /** @throws {FleetError} `E_USAGE` when the file is unreadable or too large for an artifact */
@@ -129,7 +172,10 @@ export async function readPushFile(path: string): Promise<PushFile> {
     const length = await file.read(head) ?? 0;
     const digest = await digestFile(osFileSystem, path, { maxBytes: ARTIFACT_MAX_BYTES });
     if (digest === null) throw new Deno.errors.NotFound("it does not exist");
-    return { path, ...digest, kind: artifactKind(head.subarray(0, length)) };
+    const read = { path, ...digest, kind: artifactKind(head.subarray(0, length)) };
+    if (digest.sizeBytes < DELTA_MIN_BYTES) return read;
+    // Computed again, because the file next to the binary may be missing or stale.
+    return { ...read, blockIndex: await encodeBlockIndex(await osFileSystem.readChunks(path) ?? [], digest.sha256) };
   } catch (error) {
     throw new FleetError(`Cannot push ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
   }

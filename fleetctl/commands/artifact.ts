@@ -146,6 +146,12 @@ async function pushCommand(options: PushOptions, { terminal, environment, signal
   ));
   const pushed: Pushed = { reference: shown, version, plan, result, artifacts };
   await terminal.out(output === "json" ? printableJson(pushedJson(pushed)) : renderPushed(pushed, terminal));
+  if (result.indexProblem !== undefined) {
+    await note(
+      terminal,
+      `The block index was not stored, so devices will download whole files: ${result.indexProblem}`,
+    );
+  }
   return EXIT.ok;
 }
 

@@ -47,9 +47,9 @@ export interface FileSystem {
   readFile(path: string, maxBytes: number): Promise<Uint8Array | null>;
   /**
    * Reads a file in chunks of at most {@link DIGEST_CHUNK_BYTES}; null when there is none. Iterate it once, or the file
-   * stays open; a chunk is valid until the next.
+   * stays open; a chunk is valid until the next. `chunkBytes` asks for smaller chunks to save memory, and may be ignored.
    */
-  readChunks(path: string): Promise<AsyncIterable<Uint8Array> | null>;
+  readChunks(path: string, chunkBytes?: number): Promise<AsyncIterable<Uint8Array> | null>;
   /** Creates a file that must not exist (`O_EXCL`, also against dangling links), with its mode from the start. */
   create(path: string, mode: number): Promise<WritableFile>;
   /** Opens an existing file for writing from its start, keeping its blocks; null when there is none. */

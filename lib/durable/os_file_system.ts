@@ -109,9 +109,13 @@ async function readBounded(handle: FileHandle, path: string, maxBytes: number): 
 }
 
 /** Reads one chunk ahead, so that the disk and the consumer work in parallel. */
-async function* chunksOf(handle: FileHandle, path: string): AsyncGenerator<Uint8Array, void, undefined> {
-  let current = new Uint8Array(DIGEST_CHUNK_BYTES);
-  let next = new Uint8Array(DIGEST_CHUNK_BYTES);
+async function* chunksOf(
+  handle: FileHandle,
+  path: string,
+  chunkBytes: number,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  let current = new Uint8Array(chunkBytes);
+  let next = new Uint8Array(chunkBytes);
   const read = (buffer: Uint8Array) =>
     attempt(`read ${path}`, () => handle.read(buffer, 0, buffer.byteLength, null)).then(({ bytesRead }) => bytesRead);
   let reading = read(current);
@@ -141,9 +145,9 @@ export class OsFileSystem implements LinkedFileSystem {
     }
   }
 
-  async readChunks(path: string): Promise<AsyncIterable<Uint8Array> | null> {
+  async readChunks(path: string, chunkBytes: number = DIGEST_CHUNK_BYTES): Promise<AsyncIterable<Uint8Array> | null> {
     const handle = await openForReading(path);
-    return handle === null ? null : chunksOf(handle, path);
+    return handle === null ? null : chunksOf(handle, path, chunkBytes);
   }
 
   create(path: string, mode: number): Promise<WritableFile> {

@@ -3,18 +3,27 @@
  *
  * @module
  */
+import { Buffer } from "node:buffer";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Architecture } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
-import { agentLayer, type OciDescriptor } from "../../contracts/oci_artifact.ts";
+import { ARTIFACT_MAX_BYTES, DELTA_INDEX_RETRY_MAX_MS, DELTA_INDEX_TIME_PERCENT } from "../../contracts/limits.ts";
+import { agentLayer, manifestFor, type OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { ociTargetName, parseOciReference } from "../../contracts/oci_reference.ts";
+import { withDeadline } from "../deadline.ts";
 import { fetchError, type FetchSubject, shownUrl } from "../http/fetch_error.ts";
-import { type FetchOptions, openFetchRun, withRetries } from "../http/fetch_run.ts";
+import { type FetchOptions, type FetchRun, openFetchRun, withRetries } from "../http/fetch_run.ts";
 import { openResponse } from "../http/request.ts";
 import { RegistrySession } from "../oci/registry_session.ts";
-import { transfer } from "./transfer.ts";
+import {
+  BLOCK_INDEX_MAX_BYTES,
+  BLOCK_INDEX_SUFFIX,
+  BLOCK_INDEX_TYPE,
+  type BlockIndex,
+  decodeBlockIndex,
+} from "./block_index.ts";
+import { transfer, transferSlice, type TransferSource } from "./transfer.ts";
 
-export interface FetchRequest {
+export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   readonly url: string;
   readonly maxBytes: number;
   readonly sha256: string;
@@ -29,6 +38,19 @@ export interface FetchRequest {
   readonly isWhole?: () => boolean;
 }
 
+/** An artifact that is downloaded in ranges, all within one time limit. */
+export interface IndexedArtifact {
+  /** Well formed, but not trusted. */
+  readonly index: BlockIndex;
+  /** Yields the bytes from `start` up to `end`. Throws like {@link Fetcher.fetch}. */
+  read(start: number, end: number): AsyncIterable<Uint8Array>;
+  /** Whether a read has yielded anything yet. */
+  servesRanges(): boolean;
+  /** Whether time has run out or the download was canceled. */
+  hasEnded(): boolean;
+  close(): void;
+}
+
 export interface Fetcher {
   /** Supported URL schemes, without the colon; the updater reports them as capabilities. */
   readonly schemes: readonly string[];
@@ -39,6 +61,12 @@ export interface Fetcher {
    * @throws {FleetError} of class `environment` for network failures, `policy` when a rule is broken
    */
   fetch(request: FetchRequest, signal: AbortSignal): AsyncIterable<Uint8Array>;
+  /**
+   * Downloads the artifact's block index, under the same rules.
+   *
+   * @throws {FleetError} if there is no usable one
+   */
+  openIndexed?(request: FetchRequest, signal: AbortSignal): Promise<IndexedArtifact>;
 }
 
 interface OciFetcherOptions extends FetchOptions {
@@ -48,44 +76,31 @@ interface OciFetcherOptions extends FetchOptions {
   readonly followBlobRedirects?: boolean;
 }
 
+type Send = TransferSource["send"];
+
+/** Where a URL leads. */
+interface Location {
+  readonly maxBytes: number;
+  /** Requests the artifact as part of a run. */
+  sender(run: FetchRun): Send;
+  findIndex(): Promise<Send>;
+}
+
+/** Checks a request's URL, and returns a function that resolves it. */
+type Locator = (request: FetchRequest, subject: FetchSubject) => (run: FetchRun) => Location | Promise<Location>;
+
 /** A device's fetcher, which dispatches on the URL's scheme. */
 export function artifactFetcher(options: OciFetcherOptions): Fetcher {
-  const fetchers = [httpsFetcher(options), ociFetcher(options)];
-  return {
-    schemes: fetchers.flatMap(({ schemes }) => schemes),
-    fetch: (request: FetchRequest, signal: AbortSignal) => {
-      const scheme = /^([a-z]+):/.exec(request.url)?.[1] ?? "";
-      const fetcher = fetchers.find(({ schemes }) => schemes.includes(scheme));
-      if (fetcher !== undefined) return fetcher.fetch(request, signal);
-      throw fetchError(
-        { shownUrl: shownUrl(request.url) },
-        "E_FETCH_URL",
-        "only https and oci are supported",
-        "policy",
-      );
-    },
-  };
+  return fetcherOver(["https", "oci"], options, (request, subject) => {
+    if (request.url.startsWith("https:")) return httpsLocator(request, subject);
+    if (request.url.startsWith("oci:")) return ociLocator(options)(request, subject);
+    throw fetchError(subject, "E_FETCH_URL", "only https and oci are supported", "policy");
+  });
 }
 
 /** Fetches `https` URLs, without redirects or compression. */
 export function httpsFetcher(options: FetchOptions = {}): Fetcher {
-  return {
-    schemes: ["https"],
-    async *fetch({ url, maxBytes, offsetBytes = 0, timeoutMs, isWhole }, signal) {
-      const subject = { shownUrl: shownUrl(url) };
-      if (URL.parse(url)?.protocol !== "https:") {
-        throw fetchError(subject, "E_FETCH_URL", "only https is supported", "policy");
-      }
-      using run = openFetchRun(subject, options, signal, timeoutMs);
-      yield* transfer({
-        run,
-        maxBytes: Math.min(maxBytes, ARTIFACT_MAX_BYTES),
-        offsetBytes,
-        isWhole,
-        send: (headers, connection) => openResponse(run, { url, headers }, connection),
-      });
-    },
-  };
+  return fetcherOver(["https"], options, httpsLocator);
 }
 
 /**
@@ -93,24 +108,109 @@ export function httpsFetcher(options: FetchOptions = {}): Fetcher {
  * the requested SHA-256 is rejected before it is downloaded.
  */
 export function ociFetcher(options: OciFetcherOptions): Fetcher {
+  return fetcherOver(["oci"], options, ociLocator(options));
+}
+
+function fetcherOver(schemes: readonly string[], options: FetchOptions, locator: Locator): Fetcher {
+  const begin = (request: FetchRequest, signal: AbortSignal) => {
+    const { url, maxBytes, onReceived, timeoutMs } = request;
+    const subject = { shownUrl: shownUrl(url) };
+    const locate = locator({ ...request, maxBytes: Math.min(maxBytes, ARTIFACT_MAX_BYTES) }, subject);
+    return { locate, run: openFetchRun(subject, { ...options, onReceived }, signal, timeoutMs) };
+  };
   return {
-    schemes: ["oci"],
-    async *fetch({ url, sha256, maxBytes, offsetBytes = 0, timeoutMs, isWhole }, signal) {
-      const subject = { shownUrl: shownUrl(url) };
-      const reference = parseOciReference(url);
-      if ("problem" in reference) throw fetchError(subject, "E_FETCH_URL", `it ${reference.problem}`, "policy");
-      using run = openFetchRun(subject, options, signal, timeoutMs);
-      const session = new RegistrySession(run, reference, { followRedirects: options.followBlobRedirects });
-      const layer = await withRetries(run, () => findLayer(session, subject, ociTargetName(reference), options.arch));
-      checkLayer(subject, layer, sha256, Math.min(maxBytes, ARTIFACT_MAX_BYTES));
-      yield* transfer({
-        run,
-        maxBytes: layer.size,
-        offsetBytes,
-        isWhole,
-        send: (headers, connection) => session.openBlob(layer.digest, headers, connection),
-      });
+    schemes,
+    async *fetch(request, signal) {
+      const { offsetBytes = 0, isWhole } = request;
+      const { locate, run } = begin(request, signal);
+      using _ = run;
+      const { maxBytes, sender } = await locate(run);
+      yield* transfer({ run, maxBytes, offsetBytes, isWhole, send: sender(run) });
     },
+    async openIndexed(request, signal) {
+      const { locate, run } = begin(request, signal);
+      try {
+        return await withinIndexTime(run, async (indexRun) => {
+          const { maxBytes, sender, findIndex } = await locate(indexRun);
+          const file = await downloadIndex(indexRun, await findIndex());
+          return indexedArtifact(run, sender(run), decodeBlockIndex(file, { ...request, maxBytes }));
+        });
+      } catch (error) {
+        run[Symbol.dispose]();
+        throw error;
+      }
+    },
+  };
+}
+
+/** An index that never arrives must leave time for the whole artifact. */
+function withinIndexTime<T>(run: FetchRun, work: (indexRun: FetchRun) => Promise<T>): Promise<T> {
+  const nowMs = run.clock.monotonicMs();
+  const limitMs = Math.max(1, Math.round((run.endsAtMs - nowMs) * DELTA_INDEX_TIME_PERCENT / 100));
+  const shortened = {
+    ...run,
+    action: "fetch the block index of",
+    endsAtMs: nowMs + limitMs,
+    resumeMaxMs: Math.min(run.resumeMaxMs, DELTA_INDEX_RETRY_MAX_MS),
+  };
+  return withDeadline(limitMs, "fetch the block index", (signal) => work({ ...shortened, signal }), run);
+}
+
+async function downloadIndex(run: FetchRun, send: Send): Promise<Uint8Array> {
+  const source = { run, send, maxBytes: BLOCK_INDEX_MAX_BYTES, offsetBytes: 0, isWhole: undefined };
+  return Buffer.concat(await Array.fromAsync(transfer(source), (chunk) => chunk.slice()));
+}
+
+function indexedArtifact(run: FetchRun & Disposable, send: Send, index: BlockIndex): IndexedArtifact {
+  let servesRanges = false;
+  return {
+    index,
+    async *read(start, end) {
+      for await (const chunk of transferSlice({ run, send }, start, end)) {
+        servesRanges = true;
+        yield chunk;
+      }
+    },
+    servesRanges: () => servesRanges,
+    hasEnded: () => run.signal.aborted,
+    close: () => run[Symbol.dispose](),
+  };
+}
+
+const httpsLocator: Locator = ({ url, maxBytes }, subject) => {
+  if (URL.parse(url)?.protocol !== "https:") {
+    throw fetchError(subject, "E_FETCH_URL", "only https is supported", "policy");
+  }
+  // The query stays, because its token may cover the whole folder.
+  const indexUrl = new URL(url);
+  indexUrl.pathname += BLOCK_INDEX_SUFFIX;
+  const get = (run: FetchRun, url: string): Send => (headers, connection) =>
+    openResponse(run, { url, headers }, connection);
+  return (lookup) => ({
+    maxBytes,
+    sender: (run) => get(run, url),
+    findIndex: () => Promise.resolve(get(lookup, indexUrl.href)),
+  });
+};
+
+function ociLocator({ arch, followBlobRedirects }: OciFetcherOptions): Locator {
+  const blob = (session: RegistrySession, { digest }: OciDescriptor): Send => (headers, connection) =>
+    session.openBlob(digest, headers, connection);
+  return ({ url, sha256, maxBytes }, subject) => {
+    const reference = parseOciReference(url);
+    if ("problem" in reference) throw fetchError(subject, "E_FETCH_URL", `it ${reference.problem}`, "policy");
+    return async (lookup) => {
+      const session = new RegistrySession(lookup, reference, { followRedirects: followBlobRedirects });
+      const name = ociTargetName(reference);
+      const { layer, manifestDigest } = await withRetries(lookup, () => findLayer(session, subject, name, arch));
+      checkLayer(subject, layer, sha256, maxBytes);
+      const findIndex = async () => blob(session, await findIndexLayer(session, lookup, manifestDigest));
+      return {
+        maxBytes: layer.size,
+        sender: (run) => blob(session.within(run), layer),
+        findIndex: () => withRetries(lookup, findIndex),
+      };
+    };
   };
 }
 
@@ -119,14 +219,27 @@ async function findLayer(
   subject: FetchSubject,
   name: string,
   arch: Architecture,
-): Promise<OciDescriptor> {
-  const { document } = await session.document(name);
+): Promise<{ readonly layer: OciDescriptor; readonly manifestDigest: string }> {
+  const { document, digest } = await session.document(name);
   try {
-    return agentLayer(await session.manifest(document, arch));
+    const layer = agentLayer(await session.manifest(document, arch));
+    return { layer, manifestDigest: document.kind === "index" ? manifestFor(document.entries, arch).digest : digest };
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
     throw fetchError(subject, "E_FETCH_MANIFEST", `its manifest: ${error.message}`, "policy", error);
   }
+}
+
+async function findIndexLayer(
+  session: RegistrySession,
+  subject: FetchSubject,
+  manifestDigest: string,
+): Promise<OciDescriptor> {
+  const referrer = (await session.referrers(manifestDigest, BLOCK_INDEX_TYPE)).at(-1);
+  const document = referrer && (await session.document(referrer.digest, referrer)).document;
+  const layer = document?.kind === "manifest" ? document.manifest.layers[0] : undefined;
+  if (layer === undefined) throw fetchError(subject, "E_FETCH_MANIFEST", "the registry has none", "policy");
+  return layer;
 }
 
 function checkLayer(subject: FetchSubject, layer: OciDescriptor, sha256: string, maxBytes: number): void {

@@ -7,7 +7,12 @@
  * @module
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { DIGEST_CHUNK_BYTES, FETCH_PROGRESS_MIN_BYTES, FETCH_READ_BYTES } from "../../contracts/limits.ts";
+import {
+  DELTA_CHUNK_BYTES,
+  DIGEST_CHUNK_BYTES,
+  FETCH_PROGRESS_MIN_BYTES,
+  FETCH_READ_BYTES,
+} from "../../contracts/limits.ts";
 import { onAbort, pause } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import {
@@ -21,12 +26,14 @@ import {
 import { type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
 import { encodingOf, isPage } from "../http/request.ts";
 
-interface TransferSource {
+export interface TransferSource {
   readonly run: FetchRun;
   /** Size limit of the whole artifact. */
   readonly maxBytes: number;
   /** Bytes already downloaded. */
   readonly offsetBytes: number;
+  /** Whether only the bytes up to `maxBytes` are wanted, so that the whole artifact is no substitute. */
+  readonly isSlice?: boolean;
   /** Sends the request with these extra headers. Aborting `connection` closes it. */
   send(headers: Readonly<Record<string, string>>, connection: AbortController): Promise<Response>;
   /** Whether the bytes so far are the artifact. Without it, any complete response is accepted. */
@@ -49,7 +56,8 @@ interface Transfer extends FetchSubject {
  */
 export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Array, void, void> {
   const { run, offsetBytes, isWhole } = source;
-  const state: Transfer = { source, shownUrl: run.shownUrl, offsetBytes, isPieced: offsetBytes > 0 };
+  const { shownUrl, action = "fetch" } = run;
+  const state: Transfer = { source, shownUrl, action, offsetBytes, isPieced: offsetBytes > 0 };
   for (let fruitless = 0;;) {
     const before = state.offsetBytes;
     let encoding: string | undefined;
@@ -65,6 +73,24 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
     if (state.isPieced) throw mismatchedParts(state);
     if (encoding === undefined) return;
     throw encodingError(state, encoding);
+  }
+}
+
+/**
+ * Yields the bytes from `start` up to `end`, resuming like {@link transfer}.
+ *
+ * @throws {FleetError} `E_FETCH_*`; `E_FETCH_RANGE` when the server does not serve that range
+ */
+export async function* transferSlice(
+  source: Pick<TransferSource, "run" | "send">,
+  start: number,
+  end: number,
+): AsyncGenerator<Uint8Array, void, void> {
+  let position = start;
+  const isWhole = () => position === end;
+  for await (const chunk of transfer({ ...source, isSlice: true, offsetBytes: start, maxBytes: end, isWhole })) {
+    position += chunk.byteLength;
+    yield chunk;
   }
 }
 
@@ -111,11 +137,15 @@ class WatchedBody {
 
 /** Requests the remainder, or the whole artifact if the server refuses the range. */
 async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
-  const { source: { maxBytes, send }, offsetBytes, shownUrl } = state;
+  const { source: { maxBytes, send, isSlice }, offsetBytes } = state;
+  if (isSlice) {
+    const response = await send({ range: `bytes=${offsetBytes}-${maxBytes - 1}` }, connection);
+    return [response, planSlice(state, response)];
+  }
   for (let isRange = offsetBytes > 0;; isRange = false) {
     const response = await send(isRange ? { range: `bytes=${offsetBytes}-` } : {}, connection);
     try {
-      return [response, planBody({ shownUrl, maxBytes, offsetBytes, isRange }, response.status, response.headers)];
+      return [response, planBody({ ...state, maxBytes, isRange }, response.status, response.headers)];
     } catch (error) {
       if (!isRange || !isFleetError(error, "E_FETCH_RANGE")) throw error;
       await response.body?.cancel();
@@ -168,8 +198,8 @@ async function* readChunks(
   plan: BodyPlan,
   body: WatchedBody,
 ): AsyncGenerator<Uint8Array, number, void> {
-  const { source: { maxBytes } } = transfer;
-  const chunk = new Uint8Array(DIGEST_CHUNK_BYTES);
+  const { source: { maxBytes, run, isSlice } } = transfer;
+  const chunk = new Uint8Array(Math.min(maxBytes + 1, isSlice ? DELTA_CHUNK_BYTES : DIGEST_CHUNK_BYTES));
   let filledBytes = 0;
   let skipBytes = plan.skipBytes;
   let positionBytes = transfer.offsetBytes - skipBytes;
@@ -183,6 +213,7 @@ async function* readChunks(
       broken = { error };
     }
     if (piece === undefined) break;
+    run.onReceived?.(piece.byteLength);
     // Some hosts label everything text/html, so check the content too.
     if (plan.isPage && positionBytes === 0 && !beginsAsAgent(piece)) throw pageError(transfer);
     positionBytes += piece.byteLength;
@@ -261,6 +292,16 @@ function lengthError(asked: BodyRequest, totalBytes: number | undefined): FleetE
 function partOf(headers: Headers): { readonly from?: number; readonly totalBytes?: number | undefined } {
   const range = /^bytes (\d{1,15})-\d{1,15}\/(\d{1,15}|\*)$/.exec(headers.get("content-range") ?? "");
   return range === null ? {} : { from: Number(range[1]), totalBytes: lengthOf(range[2]) };
+}
+
+/** Server errors and login pages are retried, because giving up on a slice costs the whole artifact. */
+function planSlice(state: Transfer, { status, headers }: Response): BodyPlan {
+  if (status === 206 && partOf(headers).from === state.offsetBytes) {
+    return { skipBytes: 0, totalBytes: state.source.maxBytes, hasEnd: true, encoding: undefined, isPage: false };
+  }
+  if (status === 200 && isPage(headers)) throw pageError(state);
+  if (status >= 500 || UNRELATED_STATUSES.has(status)) throw statusError(state, status, headers);
+  throw fetchError(state, "E_FETCH_RANGE", `the server does not serve ranges (status ${status})`, "environment");
 }
 
 /**

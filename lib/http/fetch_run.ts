@@ -41,9 +41,11 @@ export interface FetchOptions {
   readonly limitMs?: number;
   /** Default `harmony-fleet-updater`. */
   readonly userAgent?: string;
+  /** Receives the size of each piece of a response body, including those that are then discarded. */
+  readonly onReceived?: ((sizeBytes: number) => void) | undefined;
 }
 
-export interface FetchRun extends FetchSubject {
+export interface FetchRun extends FetchSubject, Pick<FetchOptions, "onReceived"> {
   clientFor(url: string): Deno.HttpClient;
   readonly clock: Clock;
   readonly userAgent: string;
@@ -99,6 +101,7 @@ export function openFetchRun(
   return {
     ...subject,
     clock,
+    onReceived: options.onReceived,
     userAgent,
     connectTimeoutMs: loweredBound(HTTPS_CONNECT_TIMEOUT_MS, bounds.connectTimeoutMs),
     stallTimeoutMs,

@@ -8,7 +8,7 @@ import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { onAbort } from "../async.ts";
 import { withDeadline } from "../deadline.ts";
 import { tryConnection } from "./proxy.ts";
-import { bodyError, fetchError, type FetchSubject, pageError, requestError } from "./fetch_error.ts";
+import { bodyError, fetchError, pageError, requestError } from "./fetch_error.ts";
 import type { FetchRun } from "./fetch_run.ts";
 
 export interface ServerRequest {
@@ -122,25 +122,25 @@ export async function requestWhole(run: FetchRun, request: ServerRequest, maxByt
 }
 
 async function readWhole(
-  subject: FetchSubject,
+  run: FetchRun,
   response: Response,
   maxBytes: number,
 ): Promise<Uint8Array<ArrayBuffer>> {
   const announced = Number(response.headers.get("content-length") ?? 0);
-  const tooLarge = () =>
-    fetchError(subject, "E_FETCH_MANIFEST", `the response has more than ${maxBytes} bytes`, "policy");
+  const tooLarge = () => fetchError(run, "E_FETCH_MANIFEST", `the response has more than ${maxBytes} bytes`, "policy");
   // A response to HEAD has a length but no body.
   if (response.body !== null && announced > maxBytes) throw tooLarge();
   const chunks: Uint8Array<ArrayBuffer>[] = [];
   let sizeBytes = 0;
   try {
     for await (const chunk of response.body ?? []) {
+      run.onReceived?.(chunk.byteLength);
       sizeBytes += chunk.byteLength;
       if (sizeBytes > maxBytes) throw tooLarge();
       chunks.push(chunk);
     }
   } catch (error) {
-    throw bodyError(subject, sizeBytes, undefined, error);
+    throw bodyError(run, sizeBytes, undefined, error);
   }
   return Buffer.concat(chunks);
 }

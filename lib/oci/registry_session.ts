@@ -44,10 +44,15 @@ export interface RegistryDocument {
 
 const DOCUMENT_TYPES = `${OCI_INDEX_TYPE}, ${OCI_MANIFEST_TYPE}`;
 
+/** The tag that lists a manifest's referrers in a registry without the referrers API. */
+export function referrersTag(digest: string): string {
+  return digest.replace(":", "-");
+}
+
 export class RegistrySession {
   readonly #run: FetchRun;
   readonly #base: string;
-  readonly #repository: string;
+  readonly #reference: Pick<OciReference, "host" | "repository">;
   readonly #options: RegistrySessionOptions;
   #authorization: string | undefined;
 
@@ -58,12 +63,19 @@ export class RegistrySession {
   ) {
     this.#run = run;
     this.#base = `https://${reference.host}`;
-    this.#repository = reference.repository;
+    this.#reference = reference;
     this.#options = options;
   }
 
+  /** The same session, with its token, under another run's deadline. */
+  within(run: FetchRun): RegistrySession {
+    const session = new RegistrySession(run, this.#reference, this.#options);
+    session.#authorization = this.#authorization;
+    return session;
+  }
+
   url(path: string): string {
-    return `${this.#base}/v2/${this.#repository}/${path}`;
+    return `${this.#base}/v2/${this.#reference.repository}/${path}`;
   }
 
   /**
@@ -84,8 +96,29 @@ export class RegistrySession {
    * @throws {FleetError} `E_FETCH_*`; `E_FETCH_MANIFEST` for an invalid document
    */
   async document(name: string, expected?: OciDescriptor): Promise<RegistryDocument> {
-    const request = { url: this.url(`manifests/${name}`), headers: { accept: DOCUMENT_TYPES } };
-    const { status, headers, bytes } = await this.request(request, OCI_MANIFEST_MAX_BYTES);
+    return this.#decode(name, await this.#get(`manifests/${name}`), expected);
+  }
+
+  /**
+   * Lists the manifests whose subject is `digest`.
+   *
+   * @throws {FleetError} `E_FETCH_*`
+   */
+  async referrers(digest: string, artifactType: string): Promise<OciDescriptor[]> {
+    const tag = referrersTag(digest);
+    let response = await this.#get(`referrers/${digest}?artifactType=${encodeURIComponent(artifactType)}`);
+    // Registries without the API should answer 404, but some refuse the request in other ways.
+    if ([400, 401, 403, 404, 405, 406].includes(response.status)) response = await this.#get(`manifests/${tag}`);
+    if (response.status === 404) return [];
+    const { document } = this.#decode(tag, response);
+    return document.kind === "index" ? document.entries.filter((entry) => entry.artifactType === artifactType) : [];
+  }
+
+  #get(path: string): Promise<WholeResponse> {
+    return this.request({ url: this.url(path), headers: { accept: DOCUMENT_TYPES } }, OCI_MANIFEST_MAX_BYTES);
+  }
+
+  #decode(name: string, { status, headers, bytes }: WholeResponse, expected?: OciDescriptor): RegistryDocument {
     if (status !== 200) throw this.#statusError(status, headers);
     const digest = `sha256:${sha256Hex(bytes)}`;
     const encoding = encodingOf(headers);
@@ -194,7 +227,7 @@ export class RegistrySession {
 
   async #token(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {
     const { actions = "pull" } = this.#options;
-    const scope = `repository:${this.#repository}:${actions}`;
+    const scope = `repository:${this.#reference.repository}:${actions}`;
     // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
     const asked = tokenUrl(actions === "pull" ? challenge : { ...challenge, scope }, scope);
     if ("problem" in asked) {

@@ -386,5 +386,5 @@ function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFac
 
 function sameUpgrade(a: DeviceUpgrade, b: DeviceUpgrade): boolean {
   const names = ["attemptId", "releaseName", "releaseIdentity", "targetVersion", "phase", "reason", "failureClass"];
-  return [...names, "error"].every((name) => Reflect.get(a, name) === Reflect.get(b, name));
+  return [...names, "error", "downloadedBytes"].every((name) => Reflect.get(a, name) === Reflect.get(b, name));
 }

@@ -376,6 +376,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       reason: status.reason && interner.text(status.reason),
       failureClass: status.failureClass,
       error: status.error,
+      downloadedBytes: status.downloadedBytes,
       startedAtMs: Date.parse(status.startedAt),
       rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
       receivedAtMs: entry.receivedAtMs,

@@ -88,6 +88,7 @@ export class Releases {
       counts: fleet.counts.countsOf(name),
       updaters: fleet.counts.updatersOf(name),
       ties: fleet.counts.tiesOf(name),
+      downloadedBytes: fleet.counts.downloadedBytesOf(name),
       latestError: fleet.counts.latestErrorOf(name),
       rollout: rolloutSummary(rollout),
       isPlacing,
@@ -160,6 +161,7 @@ export interface ReleaseStatusFacts {
   readonly rollout?: RolloutStatus;
   /** The counts are still those of an earlier spec. */
   readonly isPlacing?: boolean;
+  readonly downloadedBytes?: number;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -178,6 +180,7 @@ export function nextReleaseStatus(
     lost: counts.lost,
     ineligible: counts.ineligible,
     ...facts.updaters,
+    ...(facts.downloadedBytes ? { downloadedBytes: facts.downloadedBytes } : {}),
     ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
     ...(facts.rollout === undefined ? {} : { rollout: facts.rollout }),
     conditions: nextConditions(previous?.conditions, releaseConditions(facts), facts.nowMs, facts.generation),

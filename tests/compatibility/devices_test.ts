@@ -1,5 +1,5 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertGreater } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
 import { startChild } from "../fleet/child_process.ts";
 import type { FleetDevice } from "../fleet/fleet_device.ts";
@@ -56,4 +56,17 @@ testWithRelease("today's operator upgrades earlier agents, under earlier and tod
   }
   device.startUpdater();
   assertEquals(await lasting(device), before);
+
+  // The earlier updater reads a journal with fields that it does not know.
+  const newer = mixed.fleet.device("new-updater");
+  assertGreater((await newer.state())?.transaction?.status.downloadedBytes ?? 0, 0);
+  const written = await lasting(newer);
+  await newer.updater?.stop();
+  const command = [programs["fleet-updater"].path, "serve", "--root", newer.root];
+  const earlier = startChild({ command, logFile: newer.updaterLog });
+  try {
+    assertEquals(await lasting(newer), written);
+  } finally {
+    await earlier.stop();
+  }
 });

@@ -25,6 +25,7 @@ export interface DeviceScript {
   readonly form?: DeviceInfo["form"];
   /** Null for an updater that cannot be reached. */
   readonly capabilities?: readonly string[] | null;
+  readonly downloadedBytes?: number;
   /** Default `complete`. */
   readonly outcome?: (attempt: AgentUpgradeAttempt) => ScriptedOutcome;
   /** Pause between phases, in ms. Default 5 */
@@ -118,6 +119,7 @@ export class ScriptedDevice {
   /** Publishes a phase of an attempt. */
   async publishPhase(attempt: AgentUpgradeAttempt, phase: UpgradePhase, error?: string): Promise<void> {
     const { status } = { status: this.#status?.attemptId === attempt.attemptId ? this.#status : null };
+    const { downloadedBytes } = this.#script;
     const next: AgentUpgradeStatus = {
       schema: 1,
       attemptId: attempt.attemptId,
@@ -127,6 +129,7 @@ export class ScriptedDevice {
       ...(attempt.releaseIdentity === undefined ? {} : { releaseIdentity: attempt.releaseIdentity }),
       phase,
       ...(error === undefined ? {} : { error, failureClass: "version", reason: "SelfTestFailed" }),
+      ...(downloadedBytes === undefined ? {} : { downloadedBytes }),
       startedAt: status?.startedAt ?? now(),
       updatedAt: now(),
       transitions: [...status?.transitions ?? [], { phase, at: now() }],

@@ -9,6 +9,7 @@ import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/ag
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
+import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { askUpdater } from "../fleet/ask_updater.ts";
@@ -266,8 +267,14 @@ export class LabFleet implements AsyncDisposable {
     });
     const bytes = await Deno.readFile(outPath);
     await Deno.remove(outPath);
-    const url = this.fleet.host.answer(`/${crypto.randomUUID()}/fleet-agent-${version}`, { kind: "file", bytes });
-    return { url, sha256: createHash("sha256").update(bytes).digest("hex"), sizeBytes: bytes.byteLength };
+    const { host } = this.fleet;
+    const path = `/${crypto.randomUUID()}/fleet-agent-${version}`;
+    const sha256 = createHash("sha256").update(bytes).digest("hex");
+    if (form !== "compiled") {
+      return { url: host.answer(path, { kind: "file", bytes }), sha256, sizeBytes: bytes.length };
+    }
+    host.answer(`${path}.blocks`, { kind: "file", bytes: await encodeBlockIndex([bytes], sha256) });
+    return { url: host.answer(path, { kind: "file", bytes, etag: '"1"' }), sha256, sizeBytes: bytes.byteLength };
   }
 
   /** Writes an intent for a published agent. */

@@ -34,6 +34,8 @@ export type ArtifactBehaviour =
   | { readonly kind: "open-ended"; readonly bytes: Uint8Array; readonly end: "close" | "stall" }
   /** The file whole, and this status for whoever asks for a part. */
   | { readonly kind: "no-parts"; readonly bytes: Uint8Array; readonly status: number }
+  /** Another behaviour, with the status and header of the range that was asked for. */
+  | { readonly kind: "as-range"; readonly of: ArtifactBehaviour }
   /** A web page. */
   | { readonly kind: "page"; readonly text: string }
   /** One behaviour for each request, and the last for all that follow. */
@@ -67,10 +69,10 @@ function withLength(bytes: Uint8Array, extra: readonly (readonly [string, string
   return { status: 200, headers: [["content-length", `${bytes.length}`], ...extra], body: [bytes], end: "close" };
 }
 
-/** The file from `from` on, if the client asked for that range of this very file. */
+/** The file, or a range if the client asked for one of this very file. */
 function file(bytes: Uint8Array, etag: string | undefined, request: ReadonlyMap<string, string>): PlannedResponse {
   const validator: readonly (readonly [string, string])[] = etag === undefined ? [] : [["etag", etag]];
-  const range = /^bytes=(\d+)-$/.exec(request.get("range") ?? "")?.[1];
+  const [, range, last] = /^bytes=(\d+)-(\d+)?$/.exec(request.get("range") ?? "") ?? [];
   const condition = request.get("if-range");
   if (etag === undefined || range === undefined || (condition !== undefined && condition !== etag)) {
     return withLength(bytes, validator);
@@ -79,8 +81,9 @@ function file(bytes: Uint8Array, etag: string | undefined, request: ReadonlyMap<
   if (from >= bytes.length) {
     return { status: 416, headers: [["content-range", `bytes */${bytes.length}`]], body: [], end: "close" };
   }
-  const part = withLength(bytes.subarray(from), validator);
-  const contentRange = ["content-range", `bytes ${from}-${bytes.length - 1}/${bytes.length}`] as const;
+  const end = Math.min(bytes.length, Number(last ?? Infinity) + 1);
+  const part = withLength(bytes.subarray(from, end), validator);
+  const contentRange = ["content-range", `bytes ${from}-${end - 1}/${bytes.length}`] as const;
   return { ...part, status: 206, headers: [...part.headers, contentRange] };
 }
 
@@ -137,6 +140,11 @@ export function planResponse(
       return { ...withLength(behaviour.bytes), status: request.has("range") ? behaviour.status : 200 };
     case "sequence":
       return planResponse(behaviour.of[earlier] ?? behaviour.of.at(-1) ?? behaviour.of[0], request, earlier);
+    case "as-range": {
+      const response = planResponse(behaviour.of, request, earlier);
+      const contentRange = `${request.get("range")?.replace("=", " ")}/*`;
+      return { ...response, status: 206, headers: [...response.headers, ["content-range", contentRange]] };
+    }
     case "page":
       return withLength(encoder.encode(behaviour.text), [["content-type", "text/html; charset=utf-8"]]);
   }

@@ -1,6 +1,8 @@
 /**
  * Downloads a candidate to its managed path, or verifies the binary that is already there.
  *
+ * It first tries a delta download (`delta.ts`), and otherwise downloads the whole file.
+ *
  * A broken download leaves at most one partial file, which the next attempt for the same SHA-256 resumes. It sits next
  * to the binaries, so keeping it takes one rename. It is never synced or trusted: the digest of the whole decides.
  *
@@ -10,6 +12,7 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import {
   ARTIFACT_MAX_BYTES,
+  DELTA_MIN_BYTES,
   FETCH_RESUME_MIN_MS,
   FETCH_STARTS_MAX,
   HTTPS_REQUEST_TIMEOUT_MS,
@@ -21,9 +24,11 @@ import type { FileSystem, WritableFile } from "../../lib/durable/file_system.ts"
 import { makeDirectoryDurably, syncDirectory } from "../../lib/durable/fsync.ts";
 import { joinPath, splitPath } from "../../lib/durable/path.ts";
 import { removeStaleTemps, replaceFileWith } from "../../lib/durable/replace_file.ts";
-import type { Fetcher, FetchRequest } from "../../lib/fetch/fetcher.ts";
+import type { Fetcher, FetchRequest, IndexedArtifact } from "../../lib/fetch/fetcher.ts";
+import { BusyError } from "../../lib/http/fetch_error.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import { installedDigest } from "./binaries.ts";
+import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
 
 const BINARY_MODE = 0o755;
 const DIRECTORY_MODE = 0o755;
@@ -35,8 +40,15 @@ interface CandidateContext {
   readonly clock: Clock;
 }
 
+interface PrepareOptions extends Pick<FetchRequest, "onReceived"> {
+  /** The running agent, which is searched for blocks first. */
+  readonly runningPath?: string | undefined;
+  /** Receives the reason why a delta download was given up. */
+  readonly onFallback?: (why: string) => void;
+}
+
 export interface PreparedCandidate {
-  readonly how: "fetched" | "resumed" | "reused";
+  readonly how: "fetched" | "resumed" | "assembled" | "reused";
   readonly sizeBytes: number;
 }
 
@@ -51,8 +63,9 @@ export async function prepareCandidate(
   attempt: AgentUpgradeAttempt,
   targetPath: string,
   signal: AbortSignal,
+  options: PrepareOptions = {},
 ): Promise<PreparedCandidate> {
-  const { fs } = context;
+  const { fs, clock } = context;
   const { artifact } = attempt;
   const { directory } = splitPath(targetPath);
   await makeDirectoryDurably(fs, directory, DIRECTORY_MODE);
@@ -66,16 +79,64 @@ export async function prepareCandidate(
   const partial = partialPath(directory, artifact.sha256);
   await removePartials(fs, directory, partial);
   await requireSpace(fs, directory, artifact.maxBytes);
+  // All tries share the time limit of one request.
+  const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
+  const request = { ...artifact, onReceived: options.onReceived };
   const install = (timeoutMs: number) =>
     replaceFileWith(
       fs,
       targetPath,
       { mode: BINARY_MODE },
-      (file, temp) => transfer(context, { ...artifact, timeoutMs }, { file, temp, partial }, signal),
+      (file, temp) => transfer(context, { ...request, timeoutMs }, { file, temp, partial }, signal),
     );
-  const prepared = await withRetries(context.clock, signal, install, () => fs.remove(partial));
+  const prepared = await tryDelta(context, request, { ...options, targetPath, partial }, signal) ??
+    await withRetries(clock, endMs, signal, install, () => fs.remove(partial));
   await removePartials(fs, directory);
   return prepared;
+}
+
+/**
+ * Installs the candidate by a delta download. Returns null if the whole must be downloaded, and then leaves the partial
+ * file alone: a wrong index must not undo the progress of a slow link.
+ */
+async function tryDelta(
+  { fs, fetcher }: CandidateContext,
+  request: FetchRequest,
+  options: PrepareOptions & { readonly targetPath: string; readonly partial: string },
+  signal: AbortSignal,
+): Promise<PreparedCandidate | null> {
+  if (fetcher.openIndexed === undefined || request.maxBytes < DELTA_MIN_BYTES) return null;
+  const { targetPath, partial, runningPath, onFallback } = options;
+  let artifact: IndexedArtifact | undefined;
+  // Once a range has arrived, a network failure is the link's fault, and the whole file would fare no better.
+  const isOutage = (error: unknown) =>
+    artifact !== undefined && isWorthKeeping(error) &&
+    (artifact.servesRanges() || artifact.hasEnded() || error instanceof BusyError);
+  try {
+    const seeds = await findSeeds(fs, splitPath(targetPath).directory, runningPath);
+    if (seeds.length === 0) return null;
+    artifact = await fetcher.openIndexed(request, signal);
+    const { index, read, servesRanges } = artifact;
+    const segments = planSegments(await locateBlocks(fs, index, { partial, seeds }, signal), index.sizeBytes);
+    const keptBytes = (await fs.stat(partial))?.sizeBytes ?? 0;
+    return await replaceFileWith(fs, targetPath, { mode: BINARY_MODE }, async (file, temp) => {
+      const digest = new Sha256Stream(index.sizeBytes);
+      try {
+        await append(digest, file, assemble(fs, segments, read));
+      } catch (error) {
+        if (isOutage(error) && servesRanges() && digest.sizeBytes > keptBytes) await keepPartial(fs, temp, partial);
+        throw error;
+      }
+      if (digest.hex() !== request.sha256) throw deltaError("the blocks do not add up to the artifact");
+      return { how: "assembled", sizeBytes: digest.sizeBytes };
+    });
+  } catch (error) {
+    if (!isFleetError(error) || error.retry === "fatal" || isOutage(error)) throw error;
+    onFallback?.(error.message);
+    return null;
+  } finally {
+    artifact?.close();
+  }
 }
 
 /**
@@ -84,12 +145,11 @@ export async function prepareCandidate(
  */
 async function withRetries<T>(
   clock: Clock,
+  endMs: number,
   signal: AbortSignal,
   start: (timeoutMs: number) => Promise<T>,
   dropPartial: () => Promise<unknown>,
 ): Promise<T> {
-  // All tries share the time limit of one request.
-  const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
   let refusal: string | undefined;
   for (let starts = 1;; starts++) {
     try {

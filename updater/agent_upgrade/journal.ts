@@ -16,7 +16,7 @@ import {
   postMortem,
   type UpgradePhase,
 } from "../../contracts/agent_upgrade.ts";
-import { decodeError, type Decoder, list, nullable, object, oneOf, optional } from "../../contracts/codec.ts";
+import { decodeError, type Decoder, integer, list, nullable, object, oneOf, optional } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { FAILURE_CLASSES, type FailureClass } from "../../contracts/errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText } from "../../contracts/formats.ts";
@@ -72,6 +72,7 @@ export interface Transaction {
   readonly finding?: Failure<string>;
   /** What the transaction waits for, or why its rollback failed. */
   readonly detail?: string;
+  readonly downloadedBytes?: number;
   readonly bootId?: string;
   readonly invocationId?: string;
 }
@@ -104,6 +105,7 @@ const transactionShape = object({
   transitions: list(phaseTransition, TRANSITIONS_MAX),
   finding: optional(failureShape),
   detail: optional(detail),
+  downloadedBytes: optional(integer(0)),
   bootId: optional(shortText),
   invocationId: optional(shortText),
 });
@@ -221,6 +223,7 @@ export function statusOf(now: Transaction, journalUnit?: string): AgentUpgradeSt
     error: failure?.error,
     postMortem: failure?.postMortem,
     detail: now.detail,
+    downloadedBytes: now.downloadedBytes,
     bootId: now.bootId,
     invocationId: now.invocationId,
   });

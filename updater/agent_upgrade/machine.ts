@@ -58,6 +58,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   readonly #store: JournalStore;
   readonly #context: EffectContext;
   readonly #backoff: Backoff;
+  /** By the current preparation. */
+  #downloadedBytes = 0;
 
   constructor(options: AgentMachineOptions) {
     const { clock, bounds } = options.context;
@@ -141,9 +143,9 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
         return await this.#prepare(effect.attempt, effect.targetPath, signal);
       case "ProbeCandidate": {
         const outcome = await prober.probe(effect.targetPath, effect.targetVersion, signal);
-        if (outcome.kind === "passed") return { kind: "ProbePassed" };
+        if (outcome.kind === "passed") return { kind: "ProbePassed", downloadedBytes: this.#downloadedBytes };
         const { kind: _, ...failure } = outcome;
-        return { kind: "ProbeFailed", failure };
+        return { kind: "ProbeFailed", failure, downloadedBytes: this.#downloadedBytes };
       }
       case "StopService":
         return judgeStop(await services.stop());
@@ -169,12 +171,18 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   async #prepare(attempt: AgentUpgradeAttempt, targetPath: string, signal: AbortSignal): Promise<AgentEvent> {
+    const { log } = this.#context;
+    this.#downloadedBytes = 0;
     try {
-      const prepared = await prepareCandidate(this.#context, attempt, targetPath, signal);
-      this.#context.log.info("candidate prepared", { ...prepared, targetPath });
+      const prepared = await prepareCandidate(this.#context, attempt, targetPath, signal, {
+        runningPath: this.record.transaction?.previousPath,
+        onReceived: (sizeBytes) => this.#downloadedBytes += sizeBytes,
+        onFallback: (why) => log.info("downloading the whole artifact", { why }),
+      });
+      log.info("candidate prepared", { ...prepared, downloadedBytes: this.#downloadedBytes, targetPath });
       return { kind: "CandidatePrepared" };
     } catch (error) {
-      return { kind: "PreparationFailed", failure: failureOf(error) };
+      return { kind: "PreparationFailed", failure: failureOf(error), downloadedBytes: this.#downloadedBytes };
     }
   }
 

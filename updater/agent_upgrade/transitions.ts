@@ -15,6 +15,11 @@ import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
 import { type Failure, publicPhase, type Step, type Transaction, type UpdaterRecord } from "./journal.ts";
 
+/** Part of each event that ends a preparation, so that the count needs no journal write of its own. */
+interface Downloaded {
+  readonly downloadedBytes?: number;
+}
+
 export type AgentEvent =
   | {
     readonly kind: "AttemptAccepted";
@@ -28,9 +33,9 @@ export type AgentEvent =
   }
   /** The candidate is verified and durable at the target path. */
   | { readonly kind: "CandidatePrepared" }
-  | { readonly kind: "PreparationFailed"; readonly failure: Failure }
-  | { readonly kind: "ProbePassed" }
-  | { readonly kind: "ProbeFailed"; readonly failure: Failure }
+  | { readonly kind: "PreparationFailed"; readonly failure: Failure } & Downloaded
+  | { readonly kind: "ProbePassed" } & Downloaded
+  | { readonly kind: "ProbeFailed"; readonly failure: Failure } & Downloaded
   /** No agent process is left. */
   | { readonly kind: "ServiceStopped" }
   | { readonly kind: "StopFailed"; readonly error: string }
@@ -82,9 +87,12 @@ const ACTIVATION_INTERRUPTED = environmental("Interrupted", "the updater stopped
 
 const PREPARING: State = {
   CandidatePrepared: (now) => [now, probe(now)],
-  PreparationFailed: (now, { atMs, failure }) => fail(now, atMs, failure),
-  ProbePassed: (now, { atMs }) => [moveTo(now, atMs, { phase: "activating", step: "stopping" }), STOP],
-  ProbeFailed: (now, { atMs, failure }) => fail(now, atMs, failure),
+  PreparationFailed: (now, event) => fail(withDownload(now, event), event.atMs, event.failure),
+  ProbePassed: (now, event) => [
+    moveTo(withDownload(now, event), event.atMs, { phase: "activating", step: "stopping" }),
+    STOP,
+  ],
+  ProbeFailed: (now, event) => fail(withDownload(now, event), event.atMs, event.failure),
   JournalRefused: (now, { atMs, error }) => fail(now, atMs, environmental("JournalUnwritable", error)),
   // Recovery: an interrupted preparation is not resumed. The link is restored first, then the failure is recorded.
   PreviousRestored: (now, { atMs }) => [
@@ -267,6 +275,10 @@ function quarantine(now: Transaction, atMs: number, error: string, failure?: Fai
 
 function withDetail(now: Transaction, atMs: number, detail: string): Transaction {
   return { ...now, updatedAt: iso(atMs), detail: bounded(detail) };
+}
+
+function withDownload(now: Transaction, { downloadedBytes }: Downloaded): Transaction {
+  return defined({ ...now, downloadedBytes });
 }
 
 interface Move {

@@ -325,6 +325,12 @@ spec:
                         format: int64
                         minimum: 0
                         maximum: 9007199254740991
+                downloadedBytes:
+                  description: Bytes that the targets downloaded in their latest attempts.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
                 lastError:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string

@@ -342,6 +342,12 @@ spec:
                       description: What went wrong. Text, up to 1024 characters.
                       type: string
                       maxLength: 1024
+                    downloadedBytes:
+                      description: How many bytes it downloaded.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
                     startedAt:
                       description: When it started. A UTC time such as 2026-01-31T12:00:00.000Z.
                       type: string

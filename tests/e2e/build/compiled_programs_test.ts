@@ -12,6 +12,7 @@ import { buildScript } from "../../../build/script_form.ts";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
+import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../fleet/fleet.ts";
 import { FleetDevice } from "../../fleet/fleet_device.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../lab/lab_toolchain.ts";
@@ -54,7 +55,9 @@ Deno.test({
     try {
       const artifacts = await build(join(directory, "release"), "1.0.0", "fleet-agent");
       assertEquals(artifacts.map(({ architectures: [arch] }) => arch), ["x86_64", "aarch64"]);
-      for (const { architectures: [arch], path, run, sizeBytes } of artifacts) {
+      for (const { architectures: [arch], path, run, sha256, sizeBytes } of artifacts) {
+        const index = await Deno.readFile(join(directory, "release", `${path}.blocks`));
+        assertEquals(decodeBlockIndex(index, { sha256, maxBytes: sizeBytes }).sizeBytes, sizeBytes);
         assertLess(sizeBytes, ARTIFACT_MAX_BYTES);
         assertEquals(run, arch === Deno.build.arch ? "native" : "emulated");
         assertMatch(path, new RegExp(`^bin/${arch}/`));

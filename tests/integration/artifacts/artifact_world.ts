@@ -64,11 +64,13 @@ export interface InstallOptions {
   readonly followBlobRedirects?: boolean;
   /** Folder of the device below the world's. Default `device` */
   readonly device?: string;
+  readonly signal?: AbortSignal;
+  readonly observers?: Parameters<typeof prepareCandidate>[4];
 }
 
 /** Installs as the updater does, into a device's folder. */
 export async function install(world: ArtifactWorld, options: InstallOptions): Promise<InstallOutcome> {
-  const { url, sha256, maxBytes, bounds = {}, device = "device" } = options;
+  const { url, sha256, maxBytes, bounds = {}, device = "device", signal = new AbortController().signal } = options;
   const paths = managedPaths(`${world.directory}/${device}`);
   const target = binaryPath(paths, "2.0.0");
   const fetcher = artifactFetcher({
@@ -82,7 +84,7 @@ export async function install(world: ArtifactWorld, options: InstallOptions): Pr
   let message = "";
   try {
     const context = { fs: osFileSystem, fetcher, clock: systemClock };
-    verdict = (await prepareCandidate(context, attempt, target, new AbortController().signal)).how;
+    verdict = (await prepareCandidate(context, attempt, target, signal, options.observers)).how;
   } catch (error) {
     if (!(error instanceof FleetError)) throw error;
     verdict = `${error.code} ${error.failureClass}`;

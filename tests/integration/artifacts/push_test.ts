@@ -2,12 +2,15 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES, PUSH_PIECE_MAX_BYTES, PUSH_STARTS_MAX } from "../../../contracts/limits.ts";
+import { AGENT_ARTIFACT_TYPE } from "../../../contracts/oci_artifact.ts";
+import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { withArtifactWorld } from "./artifact_world.ts";
 import { type FleetctlRun, programBytes, runArtifactCommand } from "./registry_world.ts";
 import { UploadRegistry } from "./servers/scripted_registry.ts";
 
 const BYTES = programBytes(PUSH_PIECE_BYTES + 10, "x86_64");
 const DIGEST = `sha256:${sha256Hex(BYTES)}`;
+const INDEX = await encodeBlockIndex([BYTES], sha256Hex(BYTES));
 const LOGIN = { FLEETCTL_REGISTRY_USER: "ci", FLEETCTL_REGISTRY_PASSWORD: "only for this test" };
 
 interface PushWorld {
@@ -56,8 +59,9 @@ function withRegistry(test: (world: PushWorld) => Promise<void>): Promise<void> 
   });
 }
 
-/** What of an agent was sent; the empty configuration has two bytes. */
-const agentUploads = ({ uploads }: UploadRegistry) => uploads.filter(([, sizeBytes]) => sizeBytes > 2);
+/** What of an agent was sent; the empty configuration has two bytes, and the index is left out too. */
+const agentUploads = ({ uploads }: UploadRegistry) =>
+  uploads.filter(([, sizeBytes]) => sizeBytes > 2 && sizeBytes !== INDEX.length);
 
 Deno.test("an agent goes whole, also to registries that lose pieces or take none, and once", async () => {
   for (const pieces of [undefined, "first-only", "refused"] as const) {
@@ -133,7 +137,7 @@ Deno.test("an upload goes on at another host, which gets no login", () =>
       headers.has("authorization") ? undefined : new Response(null, { status: 401, headers: asked });
     const { code, err } = await push(LOGIN);
     assertEquals([code, registry.stored.get(DIGEST)], [0, BYTES], err);
-    assertEquals(storage.logins, [null, null]);
+    assertEquals(storage.logins, [null, null, null]);
     registry.stored.clear();
     registry.rules = { uploadOrigin: "http://localhost:1" };
     assertStringIncludes((await push(LOGIN)).err, "its upload leads to http, must be https");
@@ -180,4 +184,39 @@ Deno.test("a tag that somebody else moves meanwhile is noticed", () =>
     const { code, err } = await world.push();
     assertEquals(code, 8);
     assertStringIncludes(err, "someone else is pushing to it");
+  }));
+
+Deno.test("the block index joins the other referrers once, and the agent keeps its one layer", () =>
+  withRegistry(async ({ registry: { stored }, push }) => {
+    const read = (name: string) => JSON.parse(new TextDecoder().decode(stored.get(name)));
+    await push();
+    const subject = sha256Hex(stored.get("tag") ?? new Uint8Array());
+    const list = read(`sha256-${subject}`);
+    const [ours] = list.manifests;
+    const referrer = read(ours.digest);
+    assertEquals([ours.artifactType, referrer.subject.digest], [BLOCK_INDEX_TYPE, `sha256:${subject}`]);
+    assertEquals([stored.get(referrer.layers[0].digest), read("tag").layers.length], [INDEX, 1]);
+    const signature = { ...ours, digest: DIGEST, artifactType: "application/x-signature", annotations: { by: "ci" } };
+    stored.set(`sha256-${subject}`, new TextEncoder().encode(JSON.stringify({ ...list, manifests: [signature] })));
+    await push();
+    await push();
+    assertEquals(read(`sha256-${subject}`).manifests, [signature, ours]);
+  }));
+
+Deno.test("a registry with the referrers API gets no extra tag", () =>
+  withRegistry(async (world) => {
+    world.override = ({ method }, { pathname }) =>
+      method === "PUT" && pathname.includes("/manifests/sha256:")
+        ? new Response(null, { status: 201, headers: { "oci-subject": DIGEST } })
+        : undefined;
+    assertEquals((await world.push()).code, 0);
+    assertEquals([...world.registry.stored.keys()].filter((name) => !name.startsWith("sha256:")), ["tag"]);
+  }));
+
+Deno.test("a push succeeds with a warning if the registry rejects the block index", () =>
+  withRegistry(async ({ registry, push }) => {
+    registry.rules = { knownTypes: [AGENT_ARTIFACT_TYPE] };
+    const { code, err } = await push();
+    assertEquals(code, 0);
+    assertStringIncludes(err, "devices will download whole files");
   }));

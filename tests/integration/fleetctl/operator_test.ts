@@ -18,8 +18,8 @@ const RELEASE = JSON.stringify({
 
 fleetctlTest("previews exactly what the operator then does, and lists who is behind its counts", async (world) => {
   await withOperator(world, async (fleet) => {
-    fleet.device("good");
-    fleet.device("bad", { outcome: () => "rolled-back" });
+    fleet.device("good", { downloadedBytes: 1_024 });
+    fleet.device("bad", { outcome: () => "rolled-back", downloadedBytes: 2_048 });
     fleet.device("broken", { outcome: () => "rollback-failed" });
     fleet.device("arm", { arch: "aarch64" });
     fleet.device("old", { capabilities: [] });
@@ -64,6 +64,7 @@ fleetctlTest("previews exactly what the operator then does, and lists who is beh
     assert(/quarantined +1\n/.test(release) && release.includes("fleet-updater repair"), release);
     const device = (await world.run(["describe", "device", "bad"])).out;
     assert(device.includes("rolling-back") && device.includes("RolledBack: The upgrade to 1.1.0 failed"), device);
+    assert(/Downloaded: +3.0 KiB/.test(release) && /Downloaded: +2.0 KiB/.test(device), release + device);
     const broken = (await world.run(["describe", "device", "broken"])).out;
     assert(
       broken.includes("rollback-failed") && broken.includes("lift the quarantine: fleet-updater repair"),

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { assertEquals, assertMatch } from "@std/assert";
+import { assertEquals, assertLess, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { Architecture, BinaryForm } from "../../../contracts/formats.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
@@ -26,9 +26,15 @@ const compiledUpgrade: Scenario = {
   async run(lab, note) {
     await assertForm(lab, "1.0.0", "compiled");
     assertMatch(await lab.device.sh("fleet-updater --version"), /compiled\)$/);
-    const artifact = await lab.publish({ version: "2.0.0", form: "compiled" });
+    // New code in front moves the rest of the program, so that none of it can be reused.
+    const prelude = `globalThis.newCode = "${"new ".repeat(1_000)}";`;
+    const artifact = await lab.publish({ version: "2.0.0", form: "compiled", prelude });
     note("agent_artifact_mib", Math.round(artifact.sizeBytes / MIB));
-    await assertEnd(lab, await lab.upgrade("2.0.0", artifact), { version: "2.0.0", phase: "complete" });
+    const status = await assertEnd(lab, await lab.upgrade("2.0.0", artifact), { version: "2.0.0", phase: "complete" });
+    const sentBytes = lab.fleet.host.requests.reduce((sum, { bodyBytesSent }) => sum + bodyBytesSent, 0);
+    note("downloaded_kib", Math.round(sentBytes / 1_024));
+    assertLess(sentBytes, MIB);
+    assertEquals(status.downloadedBytes, sentBytes);
     await assertForm(lab, "2.0.0", "compiled");
     await lab.behave({ "2.1.0": { exitCode: 1 } });
     await assertEnd(lab, await lab.release({ version: "2.1.0", form: "compiled" }), {

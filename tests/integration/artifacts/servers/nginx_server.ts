@@ -14,20 +14,23 @@ export interface NginxOptions {
   readonly certificate: ServerCertificate;
   /** Origin that `/upstream/` is handed on to, with an authority that nginx need not know. */
   readonly upstream?: string;
+  /** Loopback ports to listen on as well, for benchmarks that must not go through a proxy. */
+  readonly ports?: { readonly https: number; readonly http: number };
 }
 
 /** Every location serves the same folder. */
-function configOf({ directory, upstream }: NginxOptions): string {
+function configOf({ directory, upstream, ports }: NginxOptions): string {
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) =>
     `${name}_temp_path ${directory}/${name};`
   );
   const handedOn = upstream === undefined ? "" : `
     location /upstream/ { proxy_pass ${upstream}/; proxy_ssl_verify off; proxy_buffering off; }`;
+  const direct = ports === undefined ? "" : `listen 127.0.0.1:${ports.https} ssl; listen 127.0.0.1:${ports.http};`;
   return `daemon off; master_process off; pid ${directory}/nginx.pid; error_log stderr warn;
 events { worker_connections 64; }
 http {
   access_log ${directory}/access.log; default_type application/octet-stream; ${temporary.join(" ")}
-  server {
+  server { ${direct}
     listen unix:${directory}/s ssl; ssl_certificate ${directory}/cert.pem; ssl_certificate_key ${directory}/key.pem;
     location /plain/ { alias ${directory}/www/; }
     location /gzip/ { alias ${directory}/www/; gzip on; gzip_types *; gzip_min_length 1; }

@@ -123,12 +123,13 @@ export function indexOver(manifests: readonly unknown[]): unknown {
   return { schemaVersion: 2, mediaType: OCI_INDEX_TYPE, manifests };
 }
 
-/** The whole, or the rest from the byte that is asked for. */
+/** The whole, or the range that is asked for. */
 export function ranged(bytes: Uint8Array<ArrayBuffer>, { headers }: RegistryRequest, etag = '"1"'): Response {
-  const from = Number(/^bytes=(\d+)-$/.exec(headers.get("range") ?? "")?.[1] ?? 0);
-  if (from === 0) return new Response(bytes, { headers: { etag } });
-  const range = `bytes ${from}-${bytes.length - 1}/${bytes.length}`;
-  return new Response(bytes.subarray(from), { status: 206, headers: { etag, "content-range": range } });
+  const [, from, last = bytes.length - 1] = /^bytes=(\d+)-(\d+)?$/.exec(headers.get("range") ?? "") ?? [];
+  if (from === undefined) return new Response(bytes, { headers: { etag } });
+  const range = `bytes ${from}-${last}/${bytes.length}`;
+  const part = bytes.subarray(Number(from), Number(last) + 1);
+  return new Response(part, { status: 206, headers: { etag, "content-range": range } });
 }
 
 /**

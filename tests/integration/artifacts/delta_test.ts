@@ -1,0 +1,320 @@
+/** Delta downloads over real TLS, with each fault of the fetch tests applied to the index and to the ranges. */
+import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
+import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
+import { changed, INDEX, LYING_INDEX, MISSING_BYTES, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
+import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
+import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
+import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
+import { forwardingProxy, withProxies } from "../../tls/forwarding_proxy.ts";
+import { createTestAuthority } from "../../tls/test_authority.ts";
+import { type ArtifactWorld, forget, install, type InstallOptions, withArtifactWorld } from "./artifact_world.ts";
+import { programBytes, withRegistry } from "./registry_world.ts";
+import { startFaultProxy } from "./servers/fault_proxy.ts";
+import { testWith } from "./servers/find_server.ts";
+import { startNginx } from "./servers/nginx_server.ts";
+import { indexOver, manifestOver, ranged, startScriptedRegistry } from "./servers/scripted_registry.ts";
+
+const SEED = "fleet-agent-v1.0.0";
+const PARTIAL = `.partial-${SHA256}`;
+const DELTA_BYTES = INDEX.length + MISSING_BYTES;
+const file = (bytes: Uint8Array) => ({ kind: "file", bytes, etag: '"1"' }) as const;
+const status = (status: number) => ({ kind: "status", status }) as const;
+const sequence = (...of: [ArtifactBehaviour, ...ArtifactBehaviour[]]) => ({ kind: "sequence", of }) as const;
+
+interface UpgradeOptions extends Partial<InstallOptions> {
+  /** What the device has; null keeps what the last attempt left. */
+  readonly files?: Readonly<Record<string, Uint8Array>> | null;
+}
+
+/** Also asserts that the result is the artifact or nothing, and that no stray file is left. */
+async function upgrade(world: ArtifactWorld, url: string, { files = { [SEED]: OLD }, ...rest }: UpgradeOptions = {}) {
+  const { binariesDirectory } = managedPaths(`${world.directory}/device`);
+  if (files !== null) await forget(world);
+  await Deno.mkdir(binariesDirectory, { recursive: true });
+  for (const [name, bytes] of Object.entries(files ?? {})) await Deno.writeFile(`${binariesDirectory}/${name}`, bytes);
+  const seen = { bytes: 0, why: "" };
+  const observers = { onReceived: (size: number) => seen.bytes += size, onFallback: (why: string) => seen.why = why };
+  const outcome = await install(world, { url, sha256: SHA256, maxBytes: NEW.length, observers, ...rest });
+  const failed = outcome.verdict.startsWith("E_");
+  assertEquals(outcome.sha256, failed ? null : SHA256);
+  assertEquals(outcome.left.filter((name) => name.startsWith(".") && !(failed && name === PARTIAL)), []);
+  return { ...outcome, ...seen };
+}
+
+type Serve = (artifact?: ArtifactBehaviour, index?: ArtifactBehaviour) => string;
+
+function test(name: string, run: (world: ArtifactWorld, serve: Serve, host: ArtifactHost) => Promise<void>): void {
+  Deno.test(`delta: ${name}`, () =>
+    withArtifactWorld(async (world) => {
+      await using host = startArtifactHost({ certificate: await world.authority.issue() });
+      let count = 0;
+      await run(world, (artifact = file(NEW), index = file(INDEX)) => {
+        host.answer(`/${++count}.blocks`, index);
+        return host.answer(`/${count}`, artifact);
+      }, host);
+    }));
+}
+
+const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
+  ...[408, 500, 502].map(status),
+  { kind: "page", text: "<html>Please log in" },
+  { ...file(bytes), kind: "truncated", afterBytes: 0 },
+];
+
+const otherFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
+  ...[403, 404].map(status),
+  { kind: "redirect", status: 302, location: "/elsewhere" },
+  { kind: "redirect", status: 308, location: "/elsewhere" },
+  { kind: "status", status: 503, headers: { "retry-after": "301" } },
+  ...bodyFaults(bytes),
+];
+
+const bodyFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
+  { kind: "endless" },
+  { kind: "truncated", bytes, afterBytes: 100 },
+  { kind: "chunked-truncated", bytes: bytes.subarray(0, 100) },
+  { kind: "open-ended", bytes: bytes.subarray(0, 100), end: "close" },
+  { kind: "wrong-length", bytes, contentLength: 2 ** 31 },
+  { kind: "encoded", encoding: "gzip", bytes: bytes.subarray(1) },
+  { kind: "chunked", bytes: new Uint8Array(NEW.length + 1) },
+  { kind: "file", bytes: new Uint8Array(NEW.length + 1) },
+  file(new Uint8Array(bytes.length)),
+];
+
+test("only the index and the missing ranges are downloaded, with the URL's query", async (world, _, host) => {
+  host.answer("/agent.blocks?token=a%2Fb", file(INDEX));
+  const { verdict, bytes } = await upgrade(world, host.answer("/agent?token=a%2Fb", file(NEW)));
+  assertEquals([verdict, bytes], ["assembled", DELTA_BYTES]);
+  const ranges = host.requests.map(({ headers }) => headers.get("range"));
+  assertEquals(ranges, [undefined, "bytes=98304-163839", `bytes=1081344-${NEW.length - 1}`]);
+});
+
+test("an older binary serves when the newest shares nothing, and a small one never does", async (world, serve) => {
+  const unrelated = { "fleet-agent-v1.10.0": new Uint8Array(NEW.length) };
+  assertEquals((await upgrade(world, serve(), { files: { ...unrelated, [SEED]: OLD } })).bytes, DELTA_BYTES);
+  assertEquals((await upgrade(world, serve(), { files: unrelated })).bytes, INDEX.length + NEW.length);
+  for (const extra of [-1, 0, 1]) {
+    const { bytes } = await upgrade(world, serve(), { files: { [SEED]: OLD.subarray(0, DELTA_MIN_BYTES + extra) } });
+    assertEquals(bytes, extra < 0 ? NEW.length : DELTA_BYTES + DELTA_BLOCK_BYTES);
+  }
+});
+
+test("an index that is absent, old, wrong or hostile leads to the whole file", async (world, serve, host) => {
+  const wrong = [
+    LYING_INDEX,
+    await encodeBlockIndex([OLD], "0".repeat(64)),
+    await encodeBlockIndex([OLD], SHA256),
+    await encodeBlockIndex([NEW, NEW], SHA256),
+    await encodeBlockIndex([], SHA256),
+  ];
+  for (const [at, index] of [...wrong.map(file), ...transientFaults(INDEX), ...otherFaults(INDEX)].entries()) {
+    const { verdict, bytes, why } = await upgrade(world, serve(file(NEW), index));
+    assertEquals(verdict, "fetched", `${at} ${index.kind}`);
+    assertLess(bytes, 1.2 * NEW.length);
+    assertStringIncludes(why, "Cannot ");
+  }
+  assert(host.requests.every(({ path }) => path !== "/elsewhere"));
+});
+
+test("an index that never arrives leaves time for the whole file", async (world, serve) => {
+  const url = serve(file(NEW), { kind: "stall-before-header" });
+  const { verdict, why } = await upgrade(world, url, { bounds: { requestTimeoutMs: 10_000 } });
+  assertEquals(verdict, "fetched");
+  assertStringIncludes(why, "Cannot fetch the block index: not done within");
+});
+
+test("a transient fault does not cost the whole file", async (world, serve) => {
+  const afterFault = (bytes: Uint8Array) =>
+    [
+      ...transientFaults(bytes),
+      ...[429, 503].map(status),
+      { ...file(bytes), kind: "truncated", afterBytes: 100 } as const,
+      { ...file(bytes), kind: "stall-in-body", afterBytes: 100 } as const,
+      { kind: "stall-before-header" } as const,
+    ].map((fault) => sequence(fault, { ...file(bytes), etag: '"a mirror"' }));
+  for (const [at, artifact] of afterFault(NEW).entries()) {
+    const url = serve(artifact, afterFault(INDEX)[at]);
+    const { verdict, bytes } = await upgrade(world, url, { bounds: { stallTimeoutMs: 300 } });
+    assertEquals(verdict, "assembled", `${at}`);
+    assertLess(bytes, DELTA_BYTES + 100);
+  }
+});
+
+test("a lasting fault of the artifact ends as it does without a delta", async (world, serve) => {
+  for (const [at, fault] of [...transientFaults(NEW), ...otherFaults(NEW)].entries()) {
+    const whole = await upgrade(world, serve(fault), { files: {} });
+    assertEquals((await upgrade(world, serve(fault))).verdict, whole.verdict, `${at} ${fault.kind}`);
+  }
+  assertEquals((await upgrade(world, serve(), { maxBytes: NEW.length - 1 })).verdict, "E_FETCH_TOO_LARGE policy");
+});
+
+test("ranges that are ignored, refused or garbled lead to the whole file", async (world, serve) => {
+  const behaviours: ArtifactBehaviour[] = [
+    ...[200, 206, 400, 403, 416, 500].map((status) => ({ kind: "no-parts", bytes: NEW, status }) as const),
+    ...bodyFaults(NEW).map((of) => sequence({ kind: "as-range", of }, file(NEW))),
+  ];
+  for (const [at, one] of behaviours.entries()) {
+    assertEquals((await upgrade(world, serve(one))).verdict, "fetched", `${at}`);
+  }
+});
+
+test("the right bytes of a range are enough, however they end or are labelled", async (world, serve) => {
+  const bytes = NEW.subarray(3 * DELTA_BLOCK_BYTES, 5 * DELTA_BLOCK_BYTES);
+  const bodies: ArtifactBehaviour[] = [
+    { kind: "chunked", bytes },
+    { kind: "chunked-truncated", bytes },
+    { kind: "open-ended", bytes, end: "close" },
+    { kind: "open-ended", bytes, end: "stall" },
+    { kind: "wrong-length", bytes, contentLength: bytes.length + 1 },
+    { kind: "encoded", encoding: "gzip", bytes },
+  ];
+  for (const of of bodies) {
+    const url = serve(sequence({ kind: "as-range", of }, file(NEW)));
+    assertEquals((await upgrade(world, url, { bounds: { stallTimeoutMs: 1_000 } })).bytes, DELTA_BYTES, of.kind);
+  }
+});
+
+test("an outage keeps what has arrived, for a delta or a plain resume", async (world, serve, host) => {
+  for (const [index, verdict] of [[file(INDEX), "assembled"], [status(404), "resumed"]] as const) {
+    const before = host.requests.length;
+    const broken = await upgrade(world, serve(sequence(file(NEW), status(502))));
+    assertEquals([broken.verdict, host.requests.length - before], [
+      "E_FETCH_STATUS environment",
+      3 + FETCH_RESUMES_MAX,
+    ]);
+    const next = await upgrade(world, serve(file(NEW), index), { files: null });
+    assertEquals(next.verdict, verdict);
+    assertLess(next.bytes, 2 * DELTA_BLOCK_BYTES);
+  }
+});
+
+test("a partial file gives its intact blocks, and survives a wrong index", async (world, serve) => {
+  const partial = NEW.subarray(0, 500_000);
+  const torn = await upgrade(world, serve(), { files: { [SEED]: OLD, [PARTIAL]: changed(partial, 0, 4) } });
+  assertEquals([torn.verdict, torn.bytes], ["assembled", DELTA_BYTES - DELTA_BLOCK_BYTES]);
+  const url = serve(file(NEW), file(LYING_INDEX));
+  assertEquals((await upgrade(world, url, { files: { [SEED]: OLD, [PARTIAL]: partial } })).verdict, "resumed");
+});
+
+test("cancellation and the time limit end it, and close its connections", async (world, serve, host) => {
+  const stall = { ...file(NEW), kind: "stall-in-body", afterBytes: 100 } as const;
+  for (const [url, requests] of [[serve(stall), 2], [serve(stall, { kind: "stall-before-header" }), 3]] as const) {
+    const canceling = new AbortController();
+    const running = upgrade(world, url, { signal: canceling.signal });
+    await waitUntil("the request", () => host.requests.length === requests);
+    canceling.abort();
+    assertEquals([(await running).verdict, host.requests.length], ["E_FETCH_CANCELED environment", requests]);
+  }
+  const { message } = await upgrade(world, serve(stall), { bounds: { requestTimeoutMs: 2_000 } });
+  assertStringIncludes(message, "not done within 2000 ms");
+  for (const { ended } of host.requests) await ended;
+});
+
+test("certificates, the CA file, the proxy and the scheme are checked as ever", async (world, serve) => {
+  const certificates = [
+    await world.authority.issueExpired(),
+    await world.authority.issue({ notBefore: new Date(Date.now() + 3_600_000) }),
+    await world.authority.issue({ names: ["example.com"] }),
+    await (await createTestAuthority("a stranger")).issue(),
+  ];
+  for (const certificate of certificates) {
+    await using host = startArtifactHost({ certificate });
+    const { verdict } = await upgrade(world, `${host.origin}/agent`);
+    assertEquals([verdict, host.requests.length], ["E_FETCH_TLS environment", 0]);
+  }
+  const withoutCa = { ...world, caFile: `${world.directory}/missing.pem` };
+  assertEquals((await upgrade(withoutCa, serve())).verdict, "E_FETCH_CA_FILE environment");
+  assertEquals((await upgrade(world, serve().replace("https", "http"))).verdict, "E_FETCH_URL policy");
+  await using proxy = forwardingProxy();
+  await withProxies({ HTTPS_PROXY: `http://127.0.0.1:${proxy.port}` }, async () => {
+    assertEquals([(await upgrade(world, serve())).verdict, proxy.asked.length], ["assembled", 3]);
+    proxy.refusing = true;
+    assertEquals((await upgrade(world, serve())).verdict, "E_FETCH_CONNECT environment");
+  });
+});
+
+test("connections are cut at every chunk, and cut or stalled at random bytes", async (world, serve, host) => {
+  await using proxy = startFaultProxy({ hostname: "127.0.0.1", port: host.port });
+  const url = serve().replace(`:${host.port}`, `:${proxy.port}`);
+  for (let chunk = 1; chunk === 1 || proxy.injected > 0; chunk++) {
+    proxy.injected = 0;
+    proxy.plan = (connection) => connection % 3 === 0 ? { kind: "none" } : { kind: "cut-chunk", chunk };
+    assertEquals((await upgrade(world, url)).verdict, "assembled", `chunk ${chunk}`);
+  }
+  const seed = freshSeed();
+  const random = seededRandom(seed);
+  proxy.plan = (connection) =>
+    connection % 3 === 0
+      ? { kind: "none" }
+      : { kind: random() < 0.3 ? "stall" : "cut", afterBytes: Math.floor(random() * DELTA_BLOCK_BYTES) };
+  for (let round = 0; round < 4; round++) {
+    assertEquals((await upgrade(world, url, { bounds: { stallTimeoutMs: 300 } })).verdict, "assembled", `seed ${seed}`);
+  }
+  proxy.plan = () => ({ kind: "stall", afterBytes: 0 });
+  assertStringIncludes((await upgrade(world, url, { bounds: { connectTimeoutMs: 50 } })).message, "no connection");
+});
+
+test("a registry's referrers API leads to the index, and a bad answer to the whole file", async (world) => {
+  await using registry = startScriptedRegistry(await world.authority.issue());
+  const put = (name: string, bytes: Uint8Array<ArrayBuffer>) =>
+    registry.document(name, OCI_MANIFEST_TYPE, manifestOver({ digest: registry.blob(bytes), size: bytes.length }));
+  const agent = put("tag", NEW);
+  registry.answer(`/v2/agent/blobs/sha256:${SHA256}`, () => Response.redirect(`${registry.origin}/storage`, 307));
+  registry.answer("/storage", (request) => ranged(NEW, request));
+  const list = (entry: object) => indexOver([{ ...entry, artifactType: BLOCK_INDEX_TYPE }, agent]);
+  const lists = [
+    list(put("good", INDEX)),
+    list(put("lying", LYING_INDEX)),
+    list(agent),
+    list({ ...agent, size: 1 }),
+    list(registry.document("nested", OCI_INDEX_TYPE, indexOver([]))),
+    indexOver([]),
+    "nonsense",
+  ];
+  for (const [at, answer] of lists.entries()) {
+    registry.answer(`/v2/agent/referrers/${agent.digest}`, () => Response.json(answer));
+    const { verdict } = await upgrade(world, `oci://${registry.host}/agent:tag`);
+    assertEquals(verdict, at === 0 ? "assembled" : "fetched", `${at}`);
+  }
+});
+
+testWith(
+  "docker-registry",
+  "delta: fleetctl pushes the index, and a device finds it",
+  (program) =>
+    withRegistry(program, { tokens: true }, async (world) => {
+      const foreign = programBytes(DELTA_MIN_BYTES, Deno.build.arch === "x86_64" ? "aarch64" : "x86_64", 2);
+      const files = [await world.file("ours", NEW), await world.file("foreign", foreign)];
+      for (const count of [1, 2]) {
+        const url = `oci://${world.registry.host}/agent${count}:2.0.0`;
+        const pushed = await world.fleetctl([
+          "artifact",
+          "push",
+          ...files.slice(0, count),
+          url,
+          "--agent-version=2.0.0",
+        ]);
+        assertEquals(pushed.code, 0, pushed.err);
+        const { verdict, bytes, why } = await upgrade(world, url);
+        assertEquals(verdict, "assembled", why);
+        assertLess(bytes, DELTA_BYTES + 10_000);
+        assertEquals((await upgrade(world, url, { files: {} })).verdict, "fetched");
+      }
+    }),
+);
+
+testWith("nginx", "delta: nginx serves it unless ranges are off", (program) =>
+  withArtifactWorld(async (world) => {
+    const directory = `${world.directory}/n`;
+    await using nginx = await startNginx({ program, directory, certificate: await world.authority.issue() });
+    await Deno.writeFile(`${directory}/www/agent`, NEW);
+    await Deno.writeFile(`${directory}/www/agent.blocks`, INDEX);
+    for (const place of ["plain", "gzip", "untold", "whole"]) {
+      const { verdict } = await upgrade(world, `https://${nginx.host}/${place}/agent`);
+      assertEquals(verdict, place === "whole" ? "fetched" : "assembled", place);
+    }
+  }));

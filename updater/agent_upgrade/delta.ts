@@ -1,0 +1,148 @@
+/**
+ * Assembles a candidate from seeds, which are files that the device already has, and downloads only the other blocks.
+ *
+ * A block is looked for at its own offset only: a compiled agent is an unchanged runtime followed by the program, so
+ * nothing large ever moves (docs/decisions/0037).
+ *
+ * @module
+ */
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import {
+  DELTA_BLOCK_BYTES,
+  DELTA_CHUNK_BYTES,
+  DELTA_DOWNLOAD_MAX_PERCENT,
+  DELTA_MIN_BYTES,
+  DELTA_RANGES_MAX,
+  DELTA_SEEDS_MAX,
+} from "../../contracts/limits.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { joinPath } from "../../lib/durable/path.ts";
+import { type BlockIndex, indexBlocks } from "../../lib/fetch/block_index.ts";
+import type { IndexedArtifact } from "../../lib/fetch/fetcher.ts";
+
+/** The bytes from `start` up to, but not including, `end`. */
+export interface Segment {
+  readonly start: number;
+  readonly end: number;
+  /** The file that has them; null if they must be downloaded. */
+  readonly seed: string | null;
+}
+
+/** The binaries worth searching: the running one, then the highest versions. Scripts are too small to count. */
+export async function findSeeds(fs: FileSystem, directory: string, runningPath?: string): Promise<string[]> {
+  // A numeric collator would load ICU's tables into the updater.
+  const key = (name: string) => name.replace(/\d+/g, (digits) => digits.padStart(10, "0"));
+  const installed = (await fs.list(directory)).filter((name) => name.startsWith("fleet-agent-v"))
+    .sort((a, b) => key(a) < key(b) ? 1 : -1).map((name) => joinPath(directory, name));
+  const seeds: string[] = [];
+  for (const path of new Set(runningPath === undefined ? installed : [runningPath, ...installed])) {
+    const info = await fs.stat(path);
+    if (info?.kind === "file" && info.sizeBytes >= DELTA_MIN_BYTES) seeds.push(path);
+    if (seeds.length === DELTA_SEEDS_MAX) break;
+  }
+  return seeds;
+}
+
+/** For each block, the first file that has it, or null. The search ends at the first seed that leaves little missing. */
+export async function locateBlocks(
+  fs: FileSystem,
+  index: BlockIndex,
+  { partial, seeds }: { readonly partial: string; readonly seeds: readonly string[] },
+  signal: AbortSignal,
+): Promise<(string | null)[]> {
+  const sources = index.checksums.map((): string | null => null);
+  for (const path of [partial, ...seeds]) {
+    if (signal.aborted) break;
+    try {
+      const { checksums } = await indexBlocks(await fs.readChunks(path, DELTA_CHUNK_BYTES) ?? [], index.sizeBytes);
+      checksums.forEach((checksum, block) => {
+        if (checksum === index.checksums[block]) sources[block] ??= path;
+      });
+    } catch (error) {
+      // Another seed may be readable.
+      if (!isFleetError(error)) throw error;
+    }
+    const missingBytes = sources.filter((source) => source === null).length * DELTA_BLOCK_BYTES;
+    if (path !== partial && missingBytes < DELTA_MIN_BYTES && isWorthwhile(missingBytes, index.sizeBytes)) break;
+  }
+  return sources;
+}
+
+function isWorthwhile(downloadBytes: number, sizeBytes: number): boolean {
+  return 100 * downloadBytes <= DELTA_DOWNLOAD_MAX_PERCENT * sizeBytes;
+}
+
+/**
+ * Joins blocks into segments. Each download costs a round trip, so the closest ones are merged until few enough remain.
+ *
+ * @throws {FleetError} `E_FETCH_RANGE` if that would save too little
+ */
+export function planSegments(sources: readonly (string | null)[], sizeBytes: number): Segment[] {
+  const missing = sources.flatMap((source, block) => source === null ? [block] : []);
+  const gaps = missing.map((to, at) => ({ from: (missing[at - 1] ?? to) + 1, to })).filter(({ from, to }) => from < to)
+    .sort((a, b) => (b.to - b.from) - (a.to - a.from));
+  const merged = sources.slice();
+  for (const { from, to } of gaps.slice(DELTA_RANGES_MAX - 1)) merged.fill(null, from, to);
+  const segments: Segment[] = [];
+  merged.forEach((seed, block) => {
+    const extended = segments.at(-1)?.seed === seed ? segments.pop() : undefined;
+    const start = extended?.start ?? block * DELTA_BLOCK_BYTES;
+    segments.push({ seed, start, end: Math.min(sizeBytes, (block + 1) * DELTA_BLOCK_BYTES) });
+  });
+  const downloadBytes = segments.reduce((sum, { seed, start, end }) => sum + (seed === null ? end - start : 0), 0);
+  if (isWorthwhile(downloadBytes, sizeBytes)) return segments;
+  throw deltaError(`${downloadBytes} of ${sizeBytes} bytes differ, the limit is ${DELTA_DOWNLOAD_MAX_PERCENT} %`);
+}
+
+export function deltaError(problem: string): FleetError {
+  return new FleetError(`Cannot reuse the installed binaries: ${problem}`, { code: "E_FETCH_RANGE" });
+}
+
+/** Yields the segments' bytes in order, each chunk valid until the next. The caller verifies the digest. */
+export async function* assemble(
+  fs: FileSystem,
+  segments: readonly Segment[],
+  download: IndexedArtifact["read"],
+): AsyncGenerator<Uint8Array, void, void> {
+  const readers = new Map<string, SeedReader>();
+  try {
+    for (const { seed, start, end } of segments) {
+      if (seed === null) {
+        yield* download(start, end);
+        continue;
+      }
+      const reader = readers.get(seed) ?? new SeedReader(await fs.readChunks(seed, DELTA_CHUNK_BYTES));
+      readers.set(seed, reader);
+      yield* reader.read(start, end);
+    }
+  } finally {
+    for (const reader of readers.values()) await reader.close();
+  }
+}
+
+/** Reads ascending ranges of a file in one pass. */
+class SeedReader {
+  readonly #chunks: AsyncIterator<Uint8Array> | undefined;
+  #chunk: Uint8Array = new Uint8Array(0);
+  #chunkStart = 0;
+
+  constructor(chunks: AsyncIterable<Uint8Array> | null) {
+    this.#chunks = chunks?.[Symbol.asyncIterator]();
+  }
+
+  async *read(start: number, end: number): AsyncGenerator<Uint8Array, void, void> {
+    for (;;) {
+      const piece = this.#chunk.subarray(Math.max(0, start - this.#chunkStart), end - this.#chunkStart);
+      if (piece.length > 0) yield piece;
+      if (this.#chunkStart + this.#chunk.length >= end) return;
+      const next = await this.#chunks?.next();
+      if (next === undefined || next.done) throw deltaError("one of them has changed");
+      this.#chunkStart += this.#chunk.length;
+      this.#chunk = next.value;
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks?.return?.();
+  }
+}
