@@ -23,6 +23,7 @@ export const FINDING_CODES = [
   "RunFailing",
   "RunFailed",
   "RunBlocked",
+  "UpdaterPackageFailed",
   "ReleaseStuck",
   "ReleasePaused",
   "DevicesIneligible",

@@ -25,9 +25,8 @@ import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
-  return [operatorDown, silence, quarantined, credentials, fullBuckets, notAccepted, unmanageable].flatMap((
-    find,
-  ) => [...find(view, nowMs)]);
+  return [operatorDown, silence, quarantined, failedPackages, credentials, fullBuckets, notAccepted, unmanageable]
+    .flatMap((find) => [...find(view, nowMs)]);
 }
 
 function* overdueWork(view: FleetView): Iterable<OverdueWork> {
@@ -148,6 +147,23 @@ function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
         : `fleetctl describe device ${devices[0]?.metadata.name}`,
     };
   }
+}
+
+/** The run that brought the package has succeeded, so no other finding covers this. */
+function* failedPackages(view: FleetView): Iterable<Finding> {
+  const devices = view.notable("packageFailed");
+  const [first] = devices;
+  if (first === undefined) return;
+  yield {
+    code: "UpdaterPackageFailed",
+    urgent: false,
+    subject: "fleet",
+    what: `The packaged updater did not take over on ${counted(devices.length, "device")}: ${namesOf(devices)}`,
+    why: [`${first.metadata.name}: ${first.status?.packageProblem}`],
+    since: undefined,
+    next: "Each keeps its previous updater, and tries again at the next boot if it has tries left",
+    command: `fleetctl describe device ${first.metadata.name}`,
+  };
 }
 
 function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iterable<Finding> {

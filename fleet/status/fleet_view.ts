@@ -27,6 +27,7 @@ export interface OverdueWork {
 /** The kinds of devices that findings name one by one. */
 const NOTABLE = {
   quarantined: ({ status }: Device) => status?.quarantined === true,
+  packageFailed: ({ status }: Device) => status?.packageProblem !== undefined,
   sharedId: ({ status }: Device) => status?.sharedIdSince !== undefined,
   groupsUnknown: ({ status }: Device) => status?.conditions?.some(({ type }) => type === "GroupsKnown") === true,
 };

@@ -48,6 +48,13 @@ Deno.test("an empty or healthy fleet has no findings", async () => {
   assertEquals([await codes(fleetOf()), await codes(releasing([3, target("UpToDate")]))], ["", ""]);
 });
 
+Deno.test("an updater package that did not take over is reported with its cause, and can wait", async () => {
+  const fleet = await fleetOf([2, { packageProblem: "it crashed" }], [1]);
+  assertEquals(await codes(fleet), "UpdaterPackageFailed");
+  const { findings: [finding] } = await reportOf(fleet);
+  assert(finding?.what.includes("on 2 devices") && finding.why[0]?.endsWith(": it crashed"));
+});
+
 Deno.test("a failing release is urgent only while enough recent failures can still spread", async () => {
   assertEquals(await codes(releasing(FAILED, PENDING, [146, target("UpToDate")])), "ReleaseFailing!");
   assertEquals(await codes(releasing(FAILED, PENDING, [147, target("UpToDate")])), "ReleaseFailing");
