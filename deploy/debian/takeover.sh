@@ -125,12 +125,9 @@ stage() {
       deno=$(staged "$DENO")
     fi
   fi
-  # The agent needs NATS to become READY, so it takes part only if something changes for it.
-  on_trial=$UPDATER
-  if [ "$deno" != "$DENO" ] || ! cmp -s "$PACKAGE/$AGENT" "$UNITS/$AGENT"; then
-    systemctl is-enabled --quiet "$AGENT" || fail "cannot test $AGENT: it is disabled"
-    on_trial="$UPDATER $AGENT"
-  fi
+  # The agent always takes part: if it cannot use the new updater, no later run could bring a fix.
+  systemctl is-enabled --quiet "$AGENT" || fail "cannot test $AGENT: it is disabled"
+  on_trial="$UPDATER $AGENT"
   for unit in $on_trial; do cp "$PACKAGE/$unit" "$(staged "$UNITS/$unit")"; done
   # shellcheck disable=SC2086 # a list of words
   sync --file-system $DESTINATIONS
@@ -161,8 +158,12 @@ begin_trial() {
     } >"$TRIAL_UNITS/$unit"
   done
   systemctl daemon-reload
+  # This boot's jobs were queued for the old units. Queue them again, or a bad dependency would show only at the next boot.
+  refused=''
+  for unit in $on_trial; do systemctl start --no-block "$unit" || refused=${refused:-$unit}; done
   # The services have been waiting for this.
   systemd-notify --ready --status="trying updater $version"
+  [ -z "$refused" ] || fail "$refused did not start; see journalctl -u fleet-updater-takeover"
 }
 
 # ---- The trial ----

@@ -109,6 +109,7 @@ const BROKEN: readonly (readonly [PackageChanges, string])[] = [
   [serving("setTimeout(() => Deno.exit(1), 2_500);"), `${UPDATER} did not`],
   [serving("Deno.uid = () => 1;"), `${UPDATER} did not start`],
   [{ edit: `sed -i /^ExecStart/d systemd/${UPDATER}` }, `${UPDATER} did not start`],
+  [{ edit: `sed -i '/^Description/a Requires=missing.service' systemd/${UPDATER}` }, `${UPDATER} did not start`],
   [{ edit: `sed -i s/^User=.*/User=missing/ systemd/${AGENT}` }, `${AGENT} did not start`],
   [{ runtime: "exit 1" }, "harmony-fleet-runtime does not run"],
 ];

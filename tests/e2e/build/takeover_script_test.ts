@@ -1,0 +1,53 @@
+/** The verdicts of `takeover.sh`, moved into a folder and given a fake systemd. The lab runs it with the real one. */
+import { assertEquals, assertMatch } from "@std/assert";
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
+
+const ignore = !existsSync("/usr/bin/dpkg");
+
+const BOOT = `
+program() { printf '#!/bin/sh\\n%s\\n' "$2" >"$1"; chmod +x "$1"; }
+package=usr/lib/harmony-fleet-updater
+mkdir -p bin $package/script usr/lib/harmony-fleet usr/local/sbin etc/systemd/system run/fleet-updater-takeover
+sed -E "s#([= >])/(usr|etc|run|var)/#\\1$PWD/\\2/#g" "$DEPLOY/debian/takeover.sh" >takeover.sh
+for to in $package etc/systemd/system; do cp "$DEPLOY"/systemd/fleet-agent.service "$DEPLOY"/systemd/fleet-updater.service $to; done
+program usr/lib/harmony-fleet/fleet-updater-v1.0.0 'exit 64'
+ln -s "$PWD/usr/lib/harmony-fleet/fleet-updater-v1.0.0" usr/local/sbin/fleet-updater
+echo '{"updaterVersion":"1.1.0","capabilities":["AptFullUpgradeV1"]}' >state
+program $package/script/fleet-updater 'cat state'
+(cd $package; echo 1.1.0 >VERSION; sha256sum VERSION >SHA256SUMS)
+program bin/sync :
+program bin/dpkg-query 'echo Status: install ok installed'
+program bin/systemd-notify 'touch ready'
+program bin/systemctl 'case $* in '"$FAULT"'
+  *ActiveState*) [ -e ready ] && echo active || echo inactive ;;
+  *Job*) [ -e ready ] || echo 1 ;;
+  *NRestarts*) echo 0 ;;
+esac'
+for step in try finish; do PATH=$PWD/bin:$PATH SOAK_SECONDS=0 sh takeover.sh $step >>log 2>&1 || :; done
+readlink usr/local/sbin/fleet-updater | sed 's/.*-v//'
+cat run/harmony-fleet/package-problem 2>/dev/null || :`;
+
+/** Returns the selected version and any problem. `fault` is a `case` branch over the arguments of systemctl. */
+function boot(fault = ""): string {
+  const cwd = Deno.makeTempDirSync();
+  try {
+    const env = { PATH: "/usr/bin:/bin", DEPLOY: `${REPOSITORY_ROOT}/deploy`, FAULT: fault };
+    return execFileSync("sh", ["-euc", BOOT], { cwd, env, encoding: "utf8" }).trim();
+  } finally {
+    Deno.removeSync(cwd, { recursive: true });
+  }
+}
+
+Deno.test("a sound package takes over (needs dpkg)", { ignore }, () => {
+  assertEquals(boot(), "1.1.0");
+});
+
+Deno.test("an updater that the unchanged agent cannot use does not take over (needs dpkg)", { ignore }, () => {
+  assertMatch(boot("*ActiveState*agent*) echo activating ;;"), /^1\.0\.0\n.*fleet-agent.service did not start/);
+});
+
+Deno.test("a unit that systemd could not queue at the next boot does not take over (needs dpkg)", { ignore }, () => {
+  assertMatch(boot("start*updater*) exit 5 ;;"), /^1\.0\.0\n.*fleet-updater.service did not start/);
+});
