@@ -40,7 +40,7 @@ const dashboardConfig = refined(
     throw decodeError("host", "must be a loopback address unless behindProxy is true, because the page has no login");
   },
 );
-type DashboardConfig = Decoded<typeof dashboardConfig>;
+export type DashboardConfig = Decoded<typeof dashboardConfig>;
 
 /** @throws {ConfigError} listing every problem */
 export async function loadDashboardConfig(path: string): Promise<DashboardConfig> {

@@ -153,8 +153,11 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
     }
     existing.push(name);
   }
-  if (existing.includes(BUCKETS.deviceInfo) && await isWatched(core, BUCKETS.deviceInfo)) {
-    throw conflict("Cannot restore: an operator or dashboard is connected; stop all of them first");
+  // An operator on Kubernetes watches only the first of these, and a dashboard only the second.
+  for (const name of [BUCKETS.deviceInfo, BUCKETS.resources]) {
+    if (existing.includes(name) && await isWatched(core, name)) {
+      throw conflict("Cannot restore: an operator or dashboard is connected, or fleetctl is watching; stop them first");
+    }
   }
   return existing;
 }

@@ -6,9 +6,11 @@ import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { loadConfig } from "../../../operator/config.ts";
+import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { bytes } from "../../conformance/bus_world.ts";
 import { runSpec } from "../../fakes/task_samples.ts";
+import { teamPage } from "../../fleet/team_page.ts";
 import { type ControlPlane, freePort, startControlPlane } from "../../nats/control_plane.ts";
 import { eventually } from "../../nats/nats_cluster.ts";
 import { startNatsServer } from "../../nats/nats_server.ts";
@@ -113,6 +115,19 @@ async function startOperator(plane: ControlPlane) {
     },
   };
 }
+
+Deno.test("a restore is refused until the team's dashboard has stopped", async () => {
+  await using plane = await startControlPlane();
+  await (await plane.connect("admin")).ensureBuckets(BUCKET_SPECS, 1_000, 1);
+  await succeeds(`${asAdmin(plane)} nats backup ${plane.dir}/backup`);
+  const restore = `${asAdmin(plane)} nats restore ${plane.dir}/backup --replace`;
+  {
+    await using page = await teamPage(await loadDashboardConfig(`${plane.dir}/dashboard/dashboard.json`));
+    await page.shows("/devices", "No device matches");
+    await fails(restore, 4, "an operator or dashboard is connected");
+  }
+  await eventually("the restore", () => succeeds(restore).then(() => true));
+});
 
 Deno.test("after a restore, new and reconnecting operators only observe until someone resumes", async () => {
   await using plane = await startControlPlane();
