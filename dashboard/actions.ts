@@ -26,8 +26,10 @@ export interface ActionField {
   readonly label: string;
   readonly hint?: string;
   readonly required?: true;
-  /** Whether each comma-separated value becomes an option of its own. */
+  /** Whether each comma-separated value becomes an argument of its own. */
   readonly repeats?: true;
+  /** For values that the command would misread rather than reject. */
+  readonly format?: { readonly pattern: RegExp; readonly expected: string };
 }
 
 export interface Action<R = never> {
@@ -36,6 +38,8 @@ export interface Action<R = never> {
   /** Precedes the resource in the question. Default the label. */
   readonly verb?: string;
   readonly effect: string;
+  /** Always passed. */
+  readonly options?: readonly string[];
   readonly fields?: readonly ActionField[];
   /** For a command that has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
   readonly noDryRun?: true;
@@ -114,6 +118,21 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       applies: ({ status }) => status?.sharedIdSince !== undefined,
     },
     {
+      command: "label device",
+      label: "Label",
+      effect: "Labels decide which releases, deployments and runs target it. Labels that you leave out stay.",
+      options: ["--overwrite"],
+      fields: [{
+        name: "operand",
+        label: "Labels",
+        hint: "Separated by commas. site=lab sets a label, and site- removes it.",
+        required: true,
+        repeats: true,
+        // Any other word would name a second device.
+        format: { pattern: /=|-$/, expected: "LABEL=VALUE or LABEL-" },
+      }],
+    },
+    {
       command: "device hold",
       label: "Hold",
       effect: "It gets no agent upgrades, tasks or container changes. An upgrade that has started finishes.",
@@ -185,6 +204,23 @@ export function actionsFor<K extends ResourceKind>(kind: K, resource: ResourceOf
   return ACTIONS[kind].filter(({ applies }) => applies?.(resource, nowMs) ?? true);
 }
 
+function valuesOf({ name, repeats }: ActionField, form: URLSearchParams): string[] {
+  const typed = form.get(name) ?? "";
+  return (repeats ? typed.split(",") : [typed]).map((value) => value.trim()).filter(Boolean);
+}
+
+/** Everything else is for the command to check. */
+export function formProblem({ fields = [] }: Action, form: URLSearchParams): string | undefined {
+  for (const field of fields) {
+    const { format, label, required } = field;
+    const values = valuesOf(field, form);
+    if (required && values.length === 0) return `${label}: must not be blank`;
+    const bad = format && values.find((value) => !format.pattern.test(value));
+    if (bad) return `${label}: ${JSON.stringify(bad)} must be ${format.expected}`;
+  }
+  return undefined;
+}
+
 /** Whatever was typed stays a value: it can never become an option. */
 export function commandLine(
   action: Action,
@@ -192,11 +228,10 @@ export function commandLine(
   form: URLSearchParams,
   flags: readonly string[] = [],
 ): CommandLine {
-  const options = [...flags];
+  const options = [...action.options ?? [], ...flags];
   const operands = name === undefined ? [] : [name];
   for (const field of action.fields ?? []) {
-    const typed = form.get(field.name) ?? "";
-    const values = (field.repeats ? typed.split(",") : [typed]).map((value) => value.trim()).filter(Boolean);
+    const values = valuesOf(field, form);
     if (field.name === "stdin") options.push("-f", "-");
     else if (field.name === "operand") operands.push(...values);
     else options.push(...values.map((value) => `--${field.name}=${value}`));

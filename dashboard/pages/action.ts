@@ -7,7 +7,15 @@ import { accepts } from "../../contracts/codec.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/stores/port.ts";
-import { type Action, type ActionField, commandLine, type RunCommand, shellText, START_RUN } from "../actions.ts";
+import {
+  type Action,
+  type ActionField,
+  commandLine,
+  formProblem,
+  type RunCommand,
+  shellText,
+  START_RUN,
+} from "../actions.ts";
 import { lines } from "../parts/blocks.ts";
 import { copyable } from "../parts/findings.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
@@ -51,6 +59,8 @@ export async function actionPage(
     dialog(422, "That did not work", what, output(text), inputForm || h`<a class="button" href="${back}">Back</a>`);
 
   if (inputForm && posted === undefined) return dialog(200, what, effect, inputForm);
+  const problem = formProblem(action, form);
+  if (problem !== undefined) return failure(problem);
   if (form.get("confirmed") === stampOf(resource)) {
     const { ok, text } = await run(line("--yes"));
     const next = target && command.startsWith("delete") ? KIND_PATHS[target.kind] : back;

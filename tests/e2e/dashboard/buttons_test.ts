@@ -102,6 +102,25 @@ browserTest("one's own dashboard", async (page, t) => {
     assertEquals((await release())?.revision, 6);
   });
 
+  await t.step("labels a device, and reads no typed word as an option or a second device", async () => {
+    for (
+      const [Labels, problem] of [
+        ["canary, site=lab", '"canary" must be LABEL=VALUE'],
+        [" , ", "Labels: must not be blank"],
+        ["--timeout=5, site=lab", "fleetctl: labels"],
+      ] as const
+    ) {
+      await open("/devices/till");
+      await ask("Label", { Labels });
+      await sees(page, "main", "That did not work", problem);
+    }
+    await enter("Cancel");
+    await press("Label", "(dry run)", { Labels: "site=lab, rack=7" });
+    await press("Label", "(dry run)", { Labels: "site=hall, rack-" });
+    const labels = (await world.store.get("Device", "till"))?.metadata.labels;
+    assertEquals([labels?.site, labels?.rack], ["hall", undefined]);
+  });
+
   await t.step("holds, retires and replaces a device, and explains bad input", async () => {
     await open("/devices/till");
     await ask("Hold", { Reason: "audit", Until: "soon" });
