@@ -39,6 +39,8 @@ export class LiveFleet {
   readonly states = new Map<AgentState, number>();
   /** Why resources cannot be decoded, by kind and name. */
   readonly unreadable = new Map<ResourceKind, Map<string, string>>();
+  /** Whether the operator uses another store or namespace than this view. */
+  isStoreUnused: boolean;
   readonly #log: Logger;
   readonly #definitions: readonly Watch[];
   readonly #devices: Watch;
@@ -49,6 +51,7 @@ export class LiveFleet {
 
   constructor(fleet: FleetAccess, log: Logger) {
     this.fleet = fleet;
+    this.isStoreUnused = fleet.isStoreUnused ?? false;
     this.#log = log;
     this.#currentAtMs = fleet.nowMs();
     const into = <K extends ResourceKind>(kind: K, map: Map<string, ResourceOf[K]>) =>
@@ -112,6 +115,9 @@ export class LiveFleet {
       // To a watch, a frozen server looks like a quiet fleet. Any read tells them apart.
       this.#isAnswering = await this.fleet.heartbeat("probe").then(() => true, () => false);
       if (this.#isFollowing) this.#currentAtMs = this.fleet.nowMs();
+      if (this.#isAnswering) {
+        this.isStoreUnused = await this.fleet.checkStoreUnused?.().catch(() => undefined) ?? this.isStoreUnused;
+      }
       this.reads.dropUnused();
       // A tally is read under its UID, and goes with that read.
       for (const tallies of [runTallies, deploymentTallies]) {

@@ -83,6 +83,8 @@ export interface FleetAccess {
   readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
   /** Whether that is not {@link store}. */
   readonly isStoreUnused?: boolean;
+  /** Reads {@link isStoreUnused} again, because a fleet can move to another store while a program runs. */
+  readonly checkStoreUnused?: () => Promise<boolean>;
   /** Hands the fleet over to the operators of {@link store}. */
   activateStore(): Promise<void>;
   /** Whether this client sends its own login unencrypted. */

@@ -71,7 +71,7 @@ function headline({ live, notes }: Visit, { isComplete }: Report, urgent: number
   if (live.oldSinceMs !== undefined) return "No contact with the fleet";
   if (urgent > 0) return `${amount(urgent, "thing")} ${urgent === 1 ? "needs" : "need"} you now`;
   if (!isComplete) return "Checking the fleet…";
-  const hasGaps = notes.size > 0 || live.fleet.isStoreUnused || live.unreadable.values().some(({ size }) => size > 0);
+  const hasGaps = notes.size > 0 || live.isStoreUnused || live.unreadable.values().some(({ size }) => size > 0);
   return hasGaps ? "Nothing urgent in what could be read" : "Nothing needs you now";
 }
 

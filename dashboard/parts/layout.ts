@@ -89,7 +89,7 @@ function* caveats({ live, notes }: Visit): Iterable<string> {
       amount(live.view.devices.size, "device")
     } so far. Counts and lists are incomplete.`;
   }
-  if (live.fleet.isStoreUnused) yield "This dashboard reads a store or namespace that the operator does not use";
+  if (live.isStoreUnused) yield "This dashboard reads a store or namespace that the operator does not use";
   for (const [kind, problems] of live.unreadable) {
     const [first] = problems.values();
     if (first) yield `${amount(problems.size, `unreadable ${KINDS[kind].singular}`)} left out. ${first}`;

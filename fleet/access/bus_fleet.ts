@@ -56,8 +56,14 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
   const store = await openStore({ bus, cluster, clusterOptions, onMalformed, nowMs });
   const fleet = busFleet(bus, store, nowMs, new NatsBucketSpace(bus.core));
-  const isStoreUnused = (activeStore ?? store).namespace !== store.namespace;
-  return { ...fleet, activeStore, isStoreUnused, ...(cluster && { onConnection: contact.listen }) };
+  const isOther = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
+  return {
+    ...fleet,
+    activeStore,
+    isStoreUnused: isOther(activeStore),
+    checkStoreUnused: () => readActiveStore(bus).then(isOther),
+    ...(cluster && { onConnection: contact.listen }),
+  };
 }
 
 /** Tells listeners when a watch loses the API server, and when it is back. */

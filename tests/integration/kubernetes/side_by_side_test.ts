@@ -5,6 +5,7 @@ import { BRAKE_FAILURES_MIN } from "../../../contracts/limits.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
+import { teamPage } from "../../fleet/team_page.ts";
 import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
 import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
 import { deployment, release } from "../../fakes/operator_samples.ts";
@@ -265,12 +266,20 @@ test("a fleet moves into a cluster and back without a restart or a second upgrad
     );
   const before = await revisions();
 
+  const config = { nats: { servers: [fleet.nats.url] } };
+  await using oldPage = await teamPage(config);
+  await oldPage.shows("/devices", "/devices/d1");
+
   await fleetctl("$K import -f -", await fleetctl("export"));
   stop = await fleet.operator();
   await fleet.kubectl("wait --for=condition=Ready fleetdeployment/web agentrelease/good --timeout=120s");
   await fleet.settled();
   assertEquals([await revisions(), await fleet.store.list("TaskRun")], [before, []]);
   assertMatch(await fleetctl("$K deployment devices web"), /d1 .* ready +ready/);
+  await using page = await teamPage(config, fleet.access);
+  await page.shows("/deployments/web?phase=ready", "/devices/d1");
+  for (const path of ["/", "/runs", "/releases/good", "/devices/d1"]) await page.shows(path, "Live at");
+  await oldPage.shows("/", "that the operator does not use");
   await fleetctl("$K delete release good");
   await world.untilDevice("d1", ({ desiredReason }) => desiredReason === "Failed");
   await fleetctl("$K delete deployment old");
