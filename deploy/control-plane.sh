@@ -11,7 +11,7 @@ DENO=$LIBRARY/deno
 PROGRAMS='fleet-operator fleetctl'
 FLEETCTL=/usr/local/bin/fleetctl
 # In starting order. Each has a user of the same name.
-SERVICES='fleet-nats fleet-callout fleet-operator'
+SERVICES='fleet-nats fleet-callout fleet-operator fleet-dashboard'
 # A server with a large store takes a while to open it.
 CONTROL_READY_SECONDS=60
 
@@ -30,7 +30,11 @@ control_install() {
   while read -r init_line; do changed "${init_line#* }"; done <"$work/init"
   put_control_programs
   services='fleet-nats fleet-operator'
-  if [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; then services=$SERVICES; fi
+  if [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; then
+    services='fleet-nats fleet-callout fleet-operator'
+  fi
+  # The page has no login, so it runs only where someone has copied its unit.
+  [ ! -f "$root$UNITS/fleet-dashboard.service" ] || services="$services fleet-dashboard"
   for service in $services; do put_service "$service"; done
   put_directory "$STATE/nats-1" 700 fleet-nats:fleet-nats
   if may_start; then start_services; fi

@@ -55,7 +55,7 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     for (
       const name of [
         "control-plane.sh",
-        ...["nats", "operator", "callout"].map((name) => `systemd/fleet-${name}.service`),
+        ...["nats", "operator", "callout", "dashboard"].map((name) => `systemd/fleet-${name}.service`),
       ]
     ) {
       await Deno.copyFile(new URL(name, DEPLOY), `${release}/${name}`);
@@ -84,6 +84,12 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     ]);
     assertStringIncludes((await world.live(control)).out, "Nothing to change");
     assertEquals(await world.tree(), installed);
+
+    const unit = "/etc/systemd/system/fleet-dashboard.service";
+    assert(!(unit in installed));
+    await Deno.copyFile(`${release}/systemd/fleet-dashboard.service`, world.device(unit));
+    assertStringIncludes((await world.live(control)).out, "the user fleet-dashboard");
+    assertEquals((await world.tree())["/etc/harmony-control/dashboard"], "2750 folder");
 
     await world.live([...control, "--uninstall"]);
     assert("/etc/harmony-control/ca/key.pem" in await world.tree());
