@@ -137,7 +137,11 @@ export function errnoError(errno: string, action: string, cause?: unknown): Flee
  * @param error What was caught
  */
 export function errnoOf(error: unknown): string | undefined {
-  const code = error instanceof Error && "code" in error ? error.code : undefined;
+  if (!(error instanceof Error)) return undefined;
+  // Deno reports EDQUOT only by its number on Linux.
+  if (("errno" in error && error.errno === -122) || /^[\w ]+\(os error 122\)/.test(error.message)) return "EDQUOT";
+  const code = "code" in error ? error.code : undefined;
+  if (code === "ERR_INVALID_ARG_VALUE") return "EINVAL";
   return typeof code === "string" && /^E[A-Z0-9]+$/.test(code) ? code : undefined;
 }
 
