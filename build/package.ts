@@ -10,6 +10,7 @@ import config from "../deno.json" with { type: "json" };
 import { EXIT_CODES, runProgram } from "../lib/program.ts";
 import { errorText, FleetError } from "../contracts/errors.ts";
 import { bundleProgram, REPOSITORY_ROOT, runDeno } from "./bundle.ts";
+import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { PROGRAMS } from "./programs.ts";
 import { replaceFolder } from "./replace_folder.ts";
 import { packageHeader } from "./script_header.ts";
@@ -17,6 +18,7 @@ import { sourcePaths } from "./source_tree.ts";
 import { stampBundle } from "./stamp_bundle.ts";
 
 const COMMANDS = [PROGRAMS.fleetctl, PROGRAMS["fleet-operator"]];
+const BUNDLED = [...Object.values(PROGRAMS), { name: "demo", entryPoint: "demo/main.ts" }];
 
 /** Builds the library, the commands and the demo into `outDir`, which is replaced only on success. */
 export async function buildPackage(outDir: string): Promise<void> {
@@ -24,12 +26,13 @@ export async function buildPackage(outDir: string): Promise<void> {
   await runDeno(Deno.execPath(), ["publish", "--dry-run", "--allow-dirty", "--no-check"]);
   await replaceFolder(outDir, { mark: "mod.js" }, async (folder) => {
     await addLibrary(folder);
+    await write(join(folder, NOTICES_FILE), await thirdPartyNotices(BUNDLED), 0o644);
     for (const program of COMMANDS) {
       const body = stampBundle(await bundleProgram(program), config.version, "script");
       await write(join(folder, "bin", `${program.name}.js`), packageHeader(program) + body, 0o755);
     }
     // Without a version: the demo stamps several into each.
-    for (const program of [...Object.values(PROGRAMS), { name: "demo", entryPoint: "demo/main.ts" }]) {
+    for (const program of BUNDLED) {
       await write(join(folder, "demo", `${program.name}.js`), await bundleProgram(program), 0o644);
     }
   });

@@ -15,8 +15,9 @@ import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
 import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
+import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
-import type { ProgramName } from "./programs.ts";
+import { type ProgramName, PROGRAMS } from "./programs.ts";
 import { withProgress, type WriteLine } from "./progress.ts";
 import { replaceFolder } from "./replace_folder.ts";
 import { type ArtifactRun, type Emulator, runArtifact } from "./run_artifact.ts";
@@ -71,6 +72,7 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
     if (built.artifacts.length === 0) throw new Error(built.leftOut.join("\n") || "nothing to build");
     await copyRuntimes(request, tools, folder);
     await copySupport(folder);
+    await addLicenses(request, folder);
     if (request.deb) await buildPackages(request, tools, folder);
     const oci = await writeOciLayout(join(folder, "oci"), request.version, agentsOf(folder, built.artifacts));
     await writeManifest(folder, request, built.artifacts, oci);
@@ -194,6 +196,11 @@ async function copySupport(folder: string): Promise<void> {
   await Deno.chmod(join(folder, "control-plane.sh"), 0o644);
   await Deno.copyFile(join(REPOSITORY_ROOT, "install.sh"), join(folder, "install.sh"));
   await Deno.chmod(join(folder, "install.sh"), 0o755);
+}
+
+async function addLicenses({ programs }: BuildRequest, folder: string): Promise<void> {
+  await Deno.copyFile(join(REPOSITORY_ROOT, "LICENSE"), join(folder, "LICENSE"));
+  await Deno.writeTextFile(join(folder, NOTICES_FILE), await thirdPartyNotices(programs.map((name) => PROGRAMS[name])));
 }
 
 async function buildPackages(

@@ -15,6 +15,7 @@ import { putDocument, writeIndex } from "../oci_layout.ts";
 import { PROGRAMS } from "../programs.ts";
 import { digestOf } from "../release_folder.ts";
 import { replaceFolder } from "../replace_folder.ts";
+import { NOTICES_FILE, thirdPartyNotices } from "../notices.ts";
 import { buildScript } from "../script_form.ts";
 import { denoArguments } from "../script_header.ts";
 
@@ -95,6 +96,8 @@ async function addRuntime(root: string): Promise<void> {
 
 async function addOperator(root: string, version: string): Promise<void> {
   await copy(join(REPOSITORY_ROOT, "LICENSE"), join(root, dirname(OPERATOR), "LICENSE"));
+  const notices = await thirdPartyNotices([PROGRAMS["fleet-operator"]]);
+  await Deno.writeTextFile(join(root, dirname(OPERATOR), NOTICES_FILE), notices);
   await buildScript({ program: "fleet-operator", version, outPath: join(root, OPERATOR), denoPath: DENO });
 }
 

@@ -47,6 +47,7 @@ Deno.test("a release folder holds what its manifest and its sums say, and the sa
       assertEquals(createHash("sha256").update(await Deno.readFile(join(release, path))).digest("hex"), digest, path);
     }
     assertEquals(await Deno.readTextFile(join(release, "VERSION")), "1.2.3-rc.1\n");
+    assertStringIncludes(await Deno.readTextFile(join(release, "THIRD-PARTY-NOTICES.txt")), "@nats-io/nats-core@");
 
     const manifest = JSON.parse(await Deno.readTextFile(join(release, "release.json")));
     assertEquals([manifest.schema, manifest.version], [1, "1.2.3-rc.1"]);

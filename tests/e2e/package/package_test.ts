@@ -68,6 +68,16 @@ async function runExamples(space: Workspace, project: string, runtime: string[],
   await Deno.remove(join(project, "runs"));
 }
 
+async function checkDashboard(fleetctl: FleetctlProgram): Promise<void> {
+  await using dashboard = await fleetctl.dashboard();
+  const login = await fetch(dashboard.url, { redirect: "manual" });
+  await login.body?.cancel();
+  const headers = { cookie: login.headers.get("set-cookie")?.split(";")[0] ?? "" };
+  const get = async (path: string) => await (await fetch(new URL(path, dashboard.url), { headers })).text();
+  await waitUntil("the dashboard's device", async () => (await get("/devices")).includes("device-1"), WAIT_MS, 200);
+  assertEquals(await get("/live.js"), await Deno.readTextFile(join(REPOSITORY_ROOT, "dashboard/browser/live.js")));
+}
+
 /** Runs the commands in `bin` against one device, and the examples in `project`. */
 async function useInstalled(t: Deno.TestContext, space: Workspace, project: string, bin: string, nodes = NODES) {
   assertEquals(await space.run(project, join(bin, "fleetctl"), "--version"), VERSION_LINE);
@@ -78,6 +88,7 @@ async function useInstalled(t: Deno.TestContext, space: Workspace, project: stri
   const fleetctl = await FleetctlProgram.create({ ...login, program: join(bin, "fleetctl") });
   const isOnline = async () => /device-1 +Online/.test((await fleetctl.run(["get", "devices"], { cwd: project })).out);
   await waitUntil("the device to be online", isOnline, WAIT_MS, 1_000);
+  await checkDashboard(fleetctl);
 
   cpSync(join(REPOSITORY_ROOT, "examples"), project, { recursive: true });
   await t.step("the examples run on Deno", () => runExamples(space, project, [DENO, "run", "-A"], fleet));
@@ -116,11 +127,13 @@ async function unpack(space: Workspace): Promise<string> {
 }
 
 async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("it holds no sources, tests or build tools", async () => {
+  await t.step("it holds the license notices, and no sources, tests or build tools", async () => {
     const wanted =
       /^package\/(LICENSE|README\.md|package\.json|dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)\.(js|d\.ts))$/;
     const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).split("\n");
-    assertEquals(paths.filter((path) => !wanted.test(path) || path.includes("_test")), []);
+    assertEquals(paths.filter((path) => !wanted.test(path) || path.includes("_test")), [
+      "package/dist/package/THIRD-PARTY-NOTICES.txt",
+    ]);
   });
 
   for (const node of NODES) {
