@@ -99,7 +99,8 @@ export function createClient(url: string, caCerts: string[]): Deno.HttpClient {
   const proxy = proxyFor(url, environment);
   // The runtime reads NO_PROXY here, with different rules, and has no option to bypass a proxy.
   const exceptions = environment("NO_PROXY");
-  Deno.env.set("NO_PROXY", proxy === undefined ? "*" : "");
+  // Its "*" matches only names, not addresses.
+  Deno.env.set("NO_PROXY", proxy === undefined ? "*,0.0.0.0/0,::/0" : "");
   try {
     return Deno.createHttpClient(proxy === undefined ? options : { ...options, proxy: { url: proxy.url } });
   } finally {
