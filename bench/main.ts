@@ -16,7 +16,7 @@ import { renderJson, renderTable } from "./render_figures.ts";
 
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
-       ./dev bench delta              delta downloads, next to zsync, casync and desync if they are installed
+       ./dev bench delta              delta downloads, next to zsync and casync if they are installed
 
   NAME         benchmarks to run, as --list names them; default: all of them
   --rounds N   processes that run each of them, an odd number; default: 3

@@ -30,10 +30,6 @@ const TOOLS: Readonly<Record<string, { readonly publish: string; readonly fetch:
     fetch: `zsync -q -i ${SEED} -o ${TARGET} "$1.zsync"`,
   },
   casync: { publish: 'casync make "$1.caibx" "$1"', fetch: `casync extract --seed=${SEED} "$1.caibx" ${TARGET}` },
-  desync: {
-    publish: `mkdir -p www/store && desync make -s www/store "$1.d.caibx" "$1" && desync make ${SEED}.caibx ${SEED}`,
-    fetch: `desync extract -s "\${1%/*}/store" --seed ${SEED}.caibx "$1.d.caibx" ${TARGET}`,
-  },
 };
 
 interface Ports {
