@@ -37,7 +37,7 @@ export const DELTA_SEEDS_MAX = 3;
 export const DELTA_RANGES_MAX = 32;
 /** Largest share of an artifact that is downloaded in ranges, in percent: the most that a wrong index can waste. */
 export const DELTA_DOWNLOAD_MAX_PERCENT = 50;
-/** Share of a download's time that its index may take, in percent: enough to outlast one stalled connection. */
+/** Share of a download's time for one try at its index, in percent: enough to outlast one stalled connection. */
 export const DELTA_INDEX_TIME_PERCENT = 20;
 /** Maximum delay before an index is requested again, in ms: some hosts answer a missing file with an error page. */
 export const DELTA_INDEX_RETRY_MAX_MS = 2 * SECOND_MS;

@@ -10,7 +10,7 @@ import { ARTIFACT_MAX_BYTES, DELTA_INDEX_RETRY_MAX_MS, DELTA_INDEX_TIME_PERCENT 
 import { agentLayer, manifestFor, type OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { ociTargetName, parseOciReference } from "../../contracts/oci_reference.ts";
 import { withDeadline } from "../deadline.ts";
-import { fetchError, type FetchSubject, shownUrl } from "../http/fetch_error.ts";
+import { fetchError, type FetchSubject, isRetryable, shownUrl } from "../http/fetch_error.ts";
 import { type FetchOptions, type FetchRun, openFetchRun, withRetries } from "../http/fetch_run.ts";
 import { openResponse } from "../http/request.ts";
 import { RegistrySession } from "../oci/registry_session.ts";
@@ -129,11 +129,18 @@ function fetcherOver(schemes: readonly string[], options: FetchOptions, locator:
     },
     async openIndexed(request, signal) {
       const { locate, run } = begin(request, signal);
-      try {
-        return await withinIndexTime(run, async (indexRun) => {
+      const open = () =>
+        withinIndexTime(run, async (indexRun) => {
           const { maxBytes, sender, findIndex } = await locate(indexRun);
           const file = await downloadIndex(indexRun, await findIndex());
           return indexedArtifact(run, sender(run), decodeBlockIndex(file, { ...request, maxBytes }));
+        });
+      try {
+        return await open().catch(async (error) => {
+          if (!mayBeOutage(error)) throw error;
+          // An outage must not cost the whole artifact: wait for its first byte, with a download's full patience.
+          await Array.fromAsync(transferSlice({ run, send: (await locate(run)).sender(run) }, 0, 1));
+          return await open();
         });
       } catch (error) {
         run[Symbol.dispose]();
@@ -141,6 +148,11 @@ function fetcherOver(schemes: readonly string[], options: FetchOptions, locator:
       }
     },
   };
+}
+
+/** A web page is no sign of an outage: it is how some hosts say that a file is missing. */
+function mayBeOutage(error: unknown): boolean {
+  return isFleetError(error, "E_DEADLINE") || (isRetryable(error) && !isFleetError(error, "E_FETCH_PAGE"));
 }
 
 /** An index that never arrives must leave time for the whole artifact. */

@@ -89,7 +89,7 @@ export async function prepareCandidate(
       { mode: BINARY_MODE },
       (file, temp) => transfer(context, { ...request, timeoutMs }, { file, temp, partial }, signal),
     );
-  const prepared = await tryDelta(context, request, { ...options, targetPath, partial }, signal) ??
+  const prepared = await tryDelta(context, request, { ...options, targetPath, partial, endMs }, signal) ??
     await withRetries(clock, endMs, signal, install, () => fs.remove(partial));
   await removePartials(fs, directory);
   return prepared;
@@ -100,9 +100,9 @@ export async function prepareCandidate(
  * file alone: a wrong index must not undo the progress of a slow link.
  */
 async function tryDelta(
-  { fs, fetcher }: CandidateContext,
+  { fs, fetcher, clock }: CandidateContext,
   request: FetchRequest,
-  options: PrepareOptions & { readonly targetPath: string; readonly partial: string },
+  options: PrepareOptions & { readonly targetPath: string; readonly partial: string; readonly endMs: number },
   signal: AbortSignal,
 ): Promise<PreparedCandidate | null> {
   if (fetcher.openIndexed === undefined || request.maxBytes < DELTA_MIN_BYTES) return null;
@@ -132,6 +132,7 @@ async function tryDelta(
     });
   } catch (error) {
     if (!isFleetError(error) || error.retry === "fatal" || isOutage(error)) throw error;
+    if (isWorthKeeping(error) && clock.monotonicMs() >= options.endMs) throw error;
     onFallback?.(error.message);
     return null;
   } finally {

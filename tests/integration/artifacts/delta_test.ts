@@ -1,63 +1,19 @@
 /** Delta downloads over real TLS, with each fault of the fetch tests applied to the index and to the ranges. */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
 import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
-import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
-import { changed, INDEX, LYING_INDEX, MISSING_BYTES, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
+import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
 import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
-import { forwardingProxy, withProxies } from "../../tls/forwarding_proxy.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
-import { type ArtifactWorld, forget, install, type InstallOptions, withArtifactWorld } from "./artifact_world.ts";
+import { withArtifactWorld } from "./artifact_world.ts";
+import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_world.ts";
 import { programBytes, withRegistry } from "./registry_world.ts";
 import { startFaultProxy } from "./servers/fault_proxy.ts";
 import { testWith } from "./servers/find_server.ts";
 import { startNginx } from "./servers/nginx_server.ts";
 import { indexOver, manifestOver, ranged, startScriptedRegistry } from "./servers/scripted_registry.ts";
-
-const SEED = "fleet-agent-v1.0.0";
-const PARTIAL = `.partial-${SHA256}`;
-const DELTA_BYTES = INDEX.length + MISSING_BYTES;
-const file = (bytes: Uint8Array) => ({ kind: "file", bytes, etag: '"1"' }) as const;
-const status = (status: number) => ({ kind: "status", status }) as const;
-const sequence = (...of: [ArtifactBehaviour, ...ArtifactBehaviour[]]) => ({ kind: "sequence", of }) as const;
-
-interface UpgradeOptions extends Partial<InstallOptions> {
-  /** What the device has; null keeps what the last attempt left. */
-  readonly files?: Readonly<Record<string, Uint8Array>> | null;
-}
-
-/** Also asserts that the result is the artifact or nothing, and that no stray file is left. */
-async function upgrade(world: ArtifactWorld, url: string, { files = { [SEED]: OLD }, ...rest }: UpgradeOptions = {}) {
-  const { binariesDirectory } = managedPaths(`${world.directory}/device`);
-  if (files !== null) await forget(world);
-  await Deno.mkdir(binariesDirectory, { recursive: true });
-  for (const [name, bytes] of Object.entries(files ?? {})) await Deno.writeFile(`${binariesDirectory}/${name}`, bytes);
-  const seen = { bytes: 0, why: "" };
-  const observers = { onReceived: (size: number) => seen.bytes += size, onFallback: (why: string) => seen.why = why };
-  const outcome = await install(world, { url, sha256: SHA256, maxBytes: NEW.length, observers, ...rest });
-  const failed = outcome.verdict.startsWith("E_");
-  assertEquals(outcome.sha256, failed ? null : SHA256);
-  assertEquals(outcome.left.filter((name) => name.startsWith(".") && !(failed && name === PARTIAL)), []);
-  return { ...outcome, ...seen };
-}
-
-type Serve = (artifact?: ArtifactBehaviour, index?: ArtifactBehaviour) => string;
-
-function test(name: string, run: (world: ArtifactWorld, serve: Serve, host: ArtifactHost) => Promise<void>): void {
-  Deno.test(`delta: ${name}`, () =>
-    withArtifactWorld(async (world) => {
-      await using host = startArtifactHost({ certificate: await world.authority.issue() });
-      let count = 0;
-      await run(world, (artifact = file(NEW), index = file(INDEX)) => {
-        host.answer(`/${++count}.blocks`, index);
-        return host.answer(`/${count}`, artifact);
-      }, host);
-    }));
-}
 
 const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
   ...[408, 500, 502].map(status),
@@ -212,29 +168,6 @@ test("cancellation and the time limit end it, and close its connections", async 
   const { message } = await upgrade(world, serve(stall), { bounds: { requestTimeoutMs: 2_000 } });
   assertStringIncludes(message, "not done within 2000 ms");
   for (const { ended } of host.requests) await ended;
-});
-
-test("certificates, the CA file, the proxy and the scheme are checked as ever", async (world, serve) => {
-  const certificates = [
-    await world.authority.issueExpired(),
-    await world.authority.issue({ notBefore: new Date(Date.now() + 3_600_000) }),
-    await world.authority.issue({ names: ["example.com"] }),
-    await (await createTestAuthority("a stranger")).issue(),
-  ];
-  for (const certificate of certificates) {
-    await using host = startArtifactHost({ certificate });
-    const { verdict } = await upgrade(world, `${host.origin}/agent`);
-    assertEquals([verdict, host.requests.length], ["E_FETCH_TLS environment", 0]);
-  }
-  const withoutCa = { ...world, caFile: `${world.directory}/missing.pem` };
-  assertEquals((await upgrade(withoutCa, serve())).verdict, "E_FETCH_CA_FILE environment");
-  assertEquals((await upgrade(world, serve().replace("https", "http"))).verdict, "E_FETCH_URL policy");
-  await using proxy = forwardingProxy();
-  await withProxies({ HTTPS_PROXY: `http://127.0.0.1:${proxy.port}` }, async () => {
-    assertEquals([(await upgrade(world, serve())).verdict, proxy.asked.length], ["assembled", 3]);
-    proxy.refusing = true;
-    assertEquals((await upgrade(world, serve())).verdict, "E_FETCH_CONNECT environment");
-  });
 });
 
 test("connections are cut at every chunk, and cut or stalled at random bytes", async (world, serve, host) => {
