@@ -149,7 +149,8 @@ Deno.test("a step that does not end as it must is told with both sides, ends the
 
 Deno.test("a program that ends by itself ends the demo at once, and its log is shown", async () => {
   await using demo = await DemoProcess.start([]);
-  await demo.printed(/ READY, nothing to do/);
+  // Agents can be ready before the operator has logged anything. Only the operator marks them online.
+  await demo.printed(/ Online /);
   const [operator] = await demo.processIds("fleet-operator");
   assert(operator !== undefined);
   Deno.kill(operator, "SIGTERM");
