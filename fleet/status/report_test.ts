@@ -201,6 +201,16 @@ Deno.test("a deployment is urgent once over a tenth has failed for 15 minutes", 
   }
 });
 
+Deno.test("a deployment's failures are reported while it is still being placed", async () => {
+  const fleet = await fleetOf();
+  const conditions = [conditionSince("Degraded", "True", 15), {
+    ...conditionSince("Ready", "False", 15),
+    reason: "Placing",
+  }];
+  await fleet.deployment("web", {}, { targets: 3, failed: 3, ready: 0, pending: 0, conditions, observedGeneration: 1 });
+  assertEquals(await codes(fleet), "DeploymentFailing!");
+});
+
 Deno.test("a bucket over 90% is urgent", () => {
   const view = new FleetView();
   view.buckets = new Map([[BUCKETS.taskPlan, { usedBytes: 90, maxBytes: 100 }], [BUCKETS.deviceInfo, {

@@ -143,7 +143,8 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
 
 function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
   const { metadata: { creationTimestamp, name }, status } = deployment;
-  if (status === undefined || deploymentState(deployment) !== "Degraded") return;
+  // Failures count while other devices are still being placed, as they do for the alert.
+  if (!status?.failed || !["Degraded", "Placing"].includes(deploymentState(deployment))) return;
   const { failed, lastError, targets } = status;
   const since = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
   yield {
