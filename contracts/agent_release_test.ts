@@ -32,7 +32,14 @@ pure("release status: strict in every field", () => {
   const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
   const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold };
   const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress };
-  assertStrictDecoder(agentReleaseStatus, { ...release.status, rollout });
+  const updaters = [{ version: "1.0.0", devices: 2 }];
+  assertStrictDecoder(agentReleaseStatus, {
+    ...release.status,
+    rollout,
+    updaters,
+    updaterTooOld: 1,
+    downloadedBytes: 1,
+  });
 });
 
 pure("release spec: defaults are filled in, and what was written stays", () => {

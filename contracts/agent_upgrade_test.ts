@@ -117,8 +117,8 @@ pure("artifact URL: https and oci in one spelling, without credentials or fragme
 });
 
 pure("status: strict in every field", () => {
-  assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, rejectedRevision: 7 });
-  assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, ...statusRejected }, {
+  assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, rejectedRevision: 7, downloadedBytes: 1 });
+  assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, ...statusRejected, downloadedBytes: 1 }, {
     neededByRule: ["rejectedRevision"],
   });
 });

@@ -28,6 +28,8 @@ pure("device spec and status: strict in every field", () => {
     tiedReleases: ["a", "b"],
     sharedIdSince: time,
     localHold: hold,
+    upgrade: { ...status.upgrade, downloadedBytes: 1 },
+    packageProblem: "it did not start",
     credentialsExpireAt: time,
     earlierFailures,
   });

@@ -9,7 +9,8 @@ function pure(name: string, fn: () => void): void {
 }
 
 pure("device info: strict in every field", () => {
-  assertStrictDecoder(deviceInfo, { ...info, hold: { reason: "disk", until: info.updatedAt } });
+  const updater = { ...info.updater, packageProblem: "it did not start" };
+  assertStrictDecoder(deviceInfo, { ...info, updater, hold: { reason: "disk", until: info.updatedAt } });
 });
 
 pure(

@@ -107,9 +107,11 @@ pure("response parts: strict in every field", () => {
     systemUpgrade: { ...systemSucceeded, ...systemFailed },
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
+    packageProblem: "it did not start",
     journalProblem: "the file system is read-only",
     hold: { reason: "disk", until: "2030-01-01T00:00:00.000Z" },
-    transaction: transaction && { ...transaction, status: { ...statusRolledBack, rejectedRevision: 1 } },
+    transaction: transaction &&
+      { ...transaction, status: { ...statusRolledBack, rejectedRevision: 1, downloadedBytes: 1 } },
   };
   assertStrictDecoder(updaterState, everyMember, { nullable: ["transaction"] });
 });
