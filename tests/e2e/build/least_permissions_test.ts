@@ -12,6 +12,7 @@ import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
 import { TestIssuer } from "../../identity/test_issuer.ts";
 import { ProcessFixture } from "../../integration/agent/agent_process.ts";
 import { FleetctlWorld } from "../../integration/fleetctl/fleetctl_world.ts";
+import { startNatsServer } from "../../nats/nats_server.ts";
 import { startTlsNatsServer } from "../../nats/tls_server.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
 import { startArtifactHost } from "../../tls/artifact_host.ts";
@@ -152,6 +153,9 @@ users: [{name: a, user: {exec: {apiVersion: client.authentication.k8s.io/v1, com
 
 Deno.test("fleet-operator has the least permissions: without any one it reads no fleet or saves no keys", async () => {
   await using tls = await startTlsNatsServer({ jetStream: true });
+  // An operator stands by on a server that an operator with another store has claimed.
+  await using stack = new AsyncDisposableStack();
+  const besideCluster = stack.adopt(await startNatsServer(), (server) => server.stop());
   const path = `${tls.directory}/operator.json`;
   const kubeconfig = await writeKubeconfig(tls.directory);
   await using remote = await proxiedIssuer(tls.directory);
@@ -165,6 +169,7 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
       stdout: "null",
       stderr: "piped",
     }).spawn();
+    const deadline = setTimeout(() => child.kill("SIGKILL"), 60_000);
     let said = "";
     // Each is the end of what there is to see.
     const hasSaidAll = () => /caches are synced|cannot connect|cannot watch|the issuer's keys/.test(said);
@@ -173,11 +178,13 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
       said += text;
       if (!isStopping && hasSaidAll()) child.kill("SIGTERM");
     }
-    await child.status;
+    clearTimeout(deadline);
+    assert((await child.status).signal !== "SIGKILL", `the operator hung after: ${said}`);
     return said;
   };
   const logs = async (wanted: string, permissions: readonly string[], kubernetes?: object) => {
-    const said = await run(permissions, { fleetSize: 10, kubernetes });
+    const cluster = kubernetes && { kubernetes, nats: { servers: [besideCluster.url] } };
+    const said = await run(permissions, { fleetSize: 10, ...cluster });
     return said.includes(wanted) ? null : said;
   };
   const seeds = { signingKeyFile: `${tls.directory}/signing`, encryptionKeyFile: `${tls.directory}/encryption` };
