@@ -34,6 +34,8 @@ const STATUS_BYTES_MAX = 8_192;
 export interface Truth {
   /** Groups of a device now; null when it is gone. */
   groupsOf(deviceId: string): readonly string[] | null;
+  /** Whether the working operator's cache is stale, and the device was capable earlier. */
+  mayLookCapable(deviceId: string): boolean;
   /** Whether operators work at the same time, so that one may write what it decided a moment before another's write. */
   readonly isConcurrent: boolean;
 }
@@ -90,6 +92,7 @@ export class RunInvariants {
     this.#manifests.set(key, new TextDecoder().decode(value));
     const wanted = { canaries: [] as string[], others: [] as string[] };
     const { runCreatedAt, spec } = this.#manifest(key);
+    const planned = Object.values(this.plan(key) ?? {}).flat();
     for (const entry of this.#broker.stream(BUCKETS.resources)?.matching("device.>") ?? []) {
       if (entry.deleted) continue;
       const { metadata } = decodeDocument("Device", entry.key, entry.value, entry.revision).resource;
@@ -97,7 +100,9 @@ export class RunInvariants {
       if (!spec.allowedGroups.some((group) => groups?.includes(group) ?? false)) continue;
       const isCanary = metadata.labels?.[CANARY_LABEL] === CANARY_VALUE;
       const capabilities = this.#capabilitiesOf(metadata.name);
-      if (capabilities?.includes(APT_FULL_UPGRADE_V1) === true) {
+      // Only devices that would be left out are reread. One that has just lost the capability refuses its intent.
+      const isStaleTarget = this.#truth.mayLookCapable(metadata.name) && planned.includes(metadata.name);
+      if (capabilities?.includes(APT_FULL_UPGRADE_V1) === true || isStaleTarget) {
         wanted[isCanary ? "canaries" : "others"].push(metadata.name);
         continue;
       }

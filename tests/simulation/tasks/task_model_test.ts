@@ -43,6 +43,8 @@ class ModelWorld {
   readonly invariants: RunInvariants;
   isConcurrent = false;
   groupsFail = false;
+  #isStale = false;
+  readonly #wasCapable = new Set<string>();
   #bus: MemoryBus | undefined;
   #store: EmbeddedStore | undefined;
   #names = 0;
@@ -53,6 +55,7 @@ class ModelWorld {
     const isConcurrent = () => this.isConcurrent;
     this.invariants = new RunInvariants(this.broker, {
       groupsOf: (id) => this.groups.get(id) ?? null,
+      mayLookCapable: (id) => this.#isStale && this.#wasCapable.has(id),
       get isConcurrent() {
         return isConcurrent();
       },
@@ -99,6 +102,7 @@ class ModelWorld {
 
   /** What a device says of its updater. */
   async say(deviceId: string, updater: keyof typeof CAPABILITIES): Promise<void> {
+    if (updater === "capable") this.#wasCapable.add(deviceId);
     const capabilities = CAPABILITIES[updater];
     const said = capabilities === undefined ? {} : { updater: { version: "1.0.0", capabilities } };
     const { updater: _, ...info } = deviceInfo;
@@ -212,10 +216,12 @@ class ModelWorld {
       return;
     }
     // Without a refresh, the operator works on stale caches.
-    if (this.chance(0.8)) await operator.look();
+    this.#isStale = !this.chance(0.8);
+    if (!this.#isStale) await operator.look();
     if (this.chance(0.15)) operator.bus.loseNextAnswer = this.chance(0.5) ? "applied" : "not-applied";
     await operator.work();
     operator.bus.loseNextAnswer = null;
+    this.#isStale = false;
   }
 
   async operateTogether(): Promise<void> {
