@@ -13,6 +13,7 @@ import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 import { age } from "../display/format.ts";
+import { runDeadlineMs } from "../tasks/run_state.ts";
 import { readTicks, type Ticks } from "./ticks.ts";
 
 /** A tick, or a request to run now. */
@@ -125,7 +126,7 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
 
 function runRecord({ metadata, spec, status }: TaskRun, { dueAt, manual }: Trigger, nowMs: number): Draft["lastRun"] {
   const phase = status?.phase ?? "Planning";
-  const expiresAt = iso(Date.parse(metadata.creationTimestamp) + spec.deadlineSeconds * 1_000);
+  const expiresAt = iso(runDeadlineMs({ metadata, spec }));
   const end = isTerminalRun(phase) &&
     defined({ reason: status?.reason, completedAt: status?.completedAt ?? iso(nowMs) });
   return { name: metadata.name, dueAt, manual, phase, expiresAt, ...end };
