@@ -5,10 +5,14 @@
  * @module
  */
 
-import { join } from "node:path";
+import { unzipSync } from "fflate";
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { errorText } from "../contracts/errors.ts";
 import type { Architecture } from "../contracts/formats.ts";
 import { bundleProgram } from "./bundle.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
+import { largePageProblem, padForLargePages } from "./large_pages.ts";
 import { type Program, type ProgramName, PROGRAMS } from "./programs.ts";
 import { stampBundle } from "./stamp_bundle.ts";
 
@@ -77,10 +81,10 @@ export function compileFlags({ permissions, v8Flags }: Program): string[] {
  * Compiles a program. The same sources, options and base runtime give the same bytes.
  *
  * @throws {NoBaseRuntimeError} when there is none and deno cannot download it
- * @throws {Error} when the program does not bundle or compile
+ * @throws {Error} when the program does not bundle or compile, or is for aarch64 and would not load with large pages
  */
 export async function compileProgram(options: CompileOptions): Promise<void> {
-  const { arch, compiler, outPath, signal, version } = options;
+  const { arch, compiler, version } = options;
   const program = PROGRAMS[options.program];
   const bundle = await bundleProgram({ name: program.name, entryPoint: program.entryPoint });
   const prelude = options.prelude === undefined ? "" : `${options.prelude}\n`;
@@ -91,25 +95,71 @@ export async function compileProgram(options: CompileOptions): Promise<void> {
     await Deno.writeTextFile(source, prelude + stampBundle(bundle, version, "compiled"));
     // The file's time is compiled in too.
     await Deno.utime(source, 0, 0);
-    const output = await new Deno.Command(compiler.denoPath, {
-      args: [
-        "compile",
-        ...compileFlags(program),
-        `--target=${arch}-unknown-linux-gnu`,
-        `--output=${outPath}`,
-        source,
-      ],
-      cwd: folder,
-      env: compilerEnvironment(compiler.cacheDir, compiler.baseRuntimes.get(arch)),
-      clearEnv: true,
-      stdin: "null",
-      ...(signal === undefined ? {} : { signal }),
-    }).output();
-    signal?.throwIfAborted();
-    if (!output.success) throw compileError(options.program, arch, new TextDecoder().decode(output.stderr));
+    if (arch === "aarch64") await compileForLargePages(options, source);
+    else await runCompiler(options, source, compiler.baseRuntimes.get(arch));
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
+}
+
+/** Compiles on a padded copy of the base runtime, and checks the result. */
+async function compileForLargePages(options: CompileOptions, source: string): Promise<void> {
+  const { arch, compiler, outPath, program } = options;
+  const given = compiler.baseRuntimes.get(arch);
+  const padded = padForLargePages(
+    await (given === undefined ? downloadRuntime(options, source) : Deno.readFile(given)),
+  );
+  if (padded === null) throw new Error(`Cannot use ${given ?? "deno's base runtime"}: its ELF headers are damaged`);
+  const copy = await Deno.makeTempFile({ prefix: "denort-" });
+  try {
+    await Deno.writeFile(copy, padded);
+    await runCompiler(options, source, copy);
+  } finally {
+    await Deno.remove(copy);
+  }
+  const problem = largePageProblem(await Deno.readFile(outPath));
+  if (problem === null) return;
+  await Deno.remove(outPath);
+  throw new Error(`Cannot use ${program} for ${arch}: ${problem}; use another base runtime, or --format script`);
+}
+
+/** Reads deno's own base runtime from its cache. Only compiling makes deno download it. */
+async function downloadRuntime(options: CompileOptions, source: string): Promise<Uint8Array> {
+  const { arch, compiler: { cacheDir, denoPath } } = options;
+  const { stdout } = await new Deno.Command(denoPath, { args: ["--version"], stdin: "null" }).output();
+  const [, version] = new TextDecoder().decode(stdout).split(/\s/);
+  const archive = join(cacheDir, "dl", "release", `v${version}`, `denort-${arch}-unknown-linux-gnu.zip`);
+  if (!existsSync(archive)) {
+    await runCompiler(options, source, undefined);
+    await Deno.remove(options.outPath);
+  }
+  try {
+    const { denort } = unzipSync(await Deno.readFile(archive));
+    if (denort === undefined) throw new Error("it contains no denort");
+    return denort;
+  } catch (cause) {
+    throw new Error(`Cannot unpack ${archive}: ${errorText(cause)}; run ./dev clean, or set DENORT_BIN`, { cause });
+  }
+}
+
+async function runCompiler(options: CompileOptions, source: string, base: string | undefined): Promise<void> {
+  const { arch, compiler, outPath, program, signal } = options;
+  const output = await new Deno.Command(compiler.denoPath, {
+    args: [
+      "compile",
+      ...compileFlags(PROGRAMS[program]),
+      `--target=${arch}-unknown-linux-gnu`,
+      `--output=${outPath}`,
+      source,
+    ],
+    cwd: dirname(source),
+    env: compilerEnvironment(compiler.cacheDir, base),
+    clearEnv: true,
+    stdin: "null",
+    ...(signal === undefined ? {} : { signal }),
+  }).output();
+  signal?.throwIfAborted();
+  if (!output.success) throw compileError(program, arch, new TextDecoder().decode(output.stderr));
 }
 
 /* Our DENORT_BIN may be a list, and deno's is one path. */

@@ -1,7 +1,10 @@
 import { assert, assertEquals, assertFalse, assertRejects } from "@std/assert";
+import { zipSync } from "fflate";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { baseRuntimes, compileFlags, compileProgram, NoBaseRuntimeError } from "./compiled_form.ts";
-import { elfHead } from "./fixtures/elf_head.ts";
+import { elfHead, elfProgram } from "./fixtures/elf_head.ts";
+import { largePageProblem } from "./large_pages.ts";
 import { PROGRAMS } from "./programs.ts";
 
 async function inTempDir(fn: (dir: string) => Promise<void>): Promise<void> {
@@ -66,4 +69,50 @@ Deno.test("compileProgram() says in one line what is missing where there is no b
       Error,
       "Cannot compile fleet-updater for aarch64: no space left",
     );
+  }));
+
+const RUNTIME = elfProgram({ start: 0, end: 0x157f8 });
+const ARCHIVE = "denort-aarch64-unknown-linux-gnu.zip";
+
+/** Compiles with the real deno, which does not mind that the base runtime has no code. */
+async function compileOn(dir: string, base: string | null, denoPath = Deno.execPath()): Promise<Uint8Array> {
+  const outPath = join(dir, "out");
+  const compiler = { denoPath, baseRuntimes: await baseRuntimes(base ?? ""), cacheDir: join(dir, "cache") };
+  await compileProgram({ program: "fleet-updater", version: "1.0.0", arch: "aarch64", outPath, compiler });
+  return await Deno.readFile(outPath);
+}
+
+Deno.test("compileProgram() pads a copy of the base runtime, whether it was given, downloaded or cached", () =>
+  inTempDir(async (dir) => {
+    await Deno.writeFile(join(dir, "denort"), RUNTIME);
+    const program = await compileOn(dir, join(dir, "denort"));
+    assertEquals(largePageProblem(program), null);
+    assertEquals(await Deno.readFile(join(dir, "denort")), RUNTIME);
+
+    // The wrapper plays the download. The real deno must then find the archive, which proves the cache's layout.
+    const downloads = join(dir, "cache", "dl", "release", `v${Deno.version.deno}`);
+    const archive = zipSync({ denort: RUNTIME });
+    await Deno.mkdir(downloads, { recursive: true });
+    await Deno.writeFile(join(dir, ARCHIVE), archive);
+    const wrapper = `#!/bin/sh -e
+      [ "$1/$DENORT_BIN" != compile/ ] || mv '${dir}/${ARCHIVE}' '${downloads}'
+      exec '${Deno.execPath()}' "$@"`;
+    await Deno.writeTextFile(join(dir, "deno"), wrapper, { mode: 0o755 });
+    for (const how of ["downloaded", "cached"]) {
+      assertEquals(await compileOn(dir, null, join(dir, "deno")), program, how);
+    }
+    assertEquals(await Deno.readFile(join(downloads, ARCHIVE)), archive);
+
+    await Deno.truncate(join(downloads, ARCHIVE), 50);
+    await assertRejects(() => compileOn(dir, null), Error, `Cannot unpack ${join(downloads, ARCHIVE)}: `);
+  }));
+
+Deno.test("compileProgram() refuses a damaged base runtime, and a program that large pages would break", () =>
+  inTempDir(async (dir) => {
+    const base = join(dir, "denort");
+    await Deno.writeFile(base, RUNTIME.subarray(0, 70));
+    await assertRejects(() => compileOn(dir, base), Error, `Cannot use ${base}: its ELF headers are damaged`);
+    await Deno.writeFile(base, elfProgram({ start: 0, end: 0x800 }, { start: 0x1000, end: 0x1800 }));
+    await assertRejects(() => compileOn(dir, base), Error, "for aarch64: its segment at 0x1000 shares a 64 KiB page");
+    assertFalse(existsSync(join(dir, "out")));
   }));

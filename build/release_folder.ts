@@ -15,6 +15,7 @@ import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
 import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
+import { LARGE_PAGES_MARK } from "./large_pages.ts";
 import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
 import { type ProgramName, PROGRAMS } from "./programs.ts";
@@ -110,6 +111,7 @@ async function buildPrograms(request: BuildRequest, tools: ReleaseTools, folder:
           await finish({ program, form: "compiled", architectures: [arch], outPath, folder }, request, tools),
         );
       }
+      if (arch === "aarch64") await Deno.writeTextFile(join(folder, LARGE_PAGES_MARK.path), LARGE_PAGES_MARK.text);
     } catch (error) {
       if (!(error instanceof NoBaseRuntimeError)) throw error;
       await Deno.remove(join(folder, "bin", arch), { recursive: true });

@@ -62,6 +62,7 @@ Deno.test({
         assertEquals(run, arch === Deno.build.arch ? "native" : "emulated");
         assertMatch(path, new RegExp(`^bin/${arch}/`));
       }
+      assertMatch(await Deno.readTextFile(join(directory, "release", "SHA256SUMS")), / bin\/aarch64\/LARGE-PAGES\n/);
       const again = await build(join(directory, "again"), "1.0.0", "fleet-agent", `--arch=${Deno.build.arch}`);
       const first = artifacts.find(({ run }) => run === "native");
       assertEquals(again.map(({ sha256 }) => sha256), [first?.sha256]);
