@@ -23,6 +23,8 @@ PACKAGE=harmony-fleet-updater
 ACCOUNT=fleet-agent
 PROGRAMS='fleet-agent fleet-updater'
 TEMP=.harmony-install
+# A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
+LARGE_PAGES=bin/aarch64/LARGE-PAGES
 
 EXIT_BUSY=4
 EXIT_USAGE=64
@@ -49,8 +51,8 @@ starts the updater and the agent, and waits until the agent is READY. It is safe
 release:
   --from DIR|URL             release folder or its HTTPS URL (default: this script's folder; required when piped)
   --sums-sha256 HEX          expected SHA-256 of the release's SHA256SUMS, as printed by ./dev build
-  --form compiled|script     build type (default: compiled if available and the page size is 4 KiB, otherwise script;
-                             script for aarch64 images, since devices such as the Raspberry Pi 5 use larger pages)
+  --form compiled|script     build type (default: compiled if it runs on this machine, otherwise script; a device that
+                             runs scripts keeps them, and an aarch64 image gets them if there is a Deno)
   --deno FILE                Deno for script builds (default: the release's, then the installed one, then PATH)
   --switch-agent             replace the device's current agent with this release's
 
@@ -393,6 +395,10 @@ digest_of() { sha256sum <"$1" | cut -c 1-64; }
 
 # Prints a path's digest from SHA256SUMS, or nothing if it is not listed.
 release_digest() { awk -v path="$1" '$2 == path && length($1) == 64 { print $1; exit }' "$work/SHA256SUMS"; }
+in_release() { [ -n "$(release_digest "$1")" ]; }
+
+# has_content PATH-IN-RELEASE FILE
+has_content() { [ -f "$2" ] && [ "$(digest_of "$2")" = "$(release_digest "$1")" ]; }
 
 fetch_verified() {
   fetch_want=$(release_digest "$1")
@@ -401,27 +407,74 @@ fetch_verified() {
   [ "$(digest_of "$2")" = "$fetch_want" ] || die "cannot use $from: $1 does not match SHA256SUMS"
 }
 
+# ---- The build type ----
+
+# choose_form PROGRAM PATH INSTALLED-FILE: sets form and programs. PROGRAM, which will be installed at PATH, is tried for
+# all of them, since they share a runtime. It runs as root, so it must not be the agent.
 choose_form() {
   choose_hint=''
-  if [ "$form" = auto ]; then
-    form=compiled
-    # Compiled programs are reported to crash with larger pages (https://github.com/denoland/deno/issues/36282).
-    if [ "$live" = yes ]; then
-      [ "$(getconf PAGESIZE)" = 4096 ] || form=script
-    elif [ "$arch" = aarch64 ]; then
-      form=script
-      choose_hint='; --form compiled works only with 4 KiB pages, so not on a Raspberry Pi 5'
-    fi
-    [ -n "$(release_digest "bin/$arch/${PROGRAMS#* }")" ] || form=script
-  fi
+  [ "$form" != auto ] || detect_form "$@"
   programs=bin/$arch
   [ "$form" = compiled ] || programs=bin/script
   for choose_program in $PROGRAMS; do
-    [ -n "$(release_digest "$programs/$choose_program")" ] ||
+    in_release "$programs/$choose_program" ||
       die "cannot use $from: it has no $form build of $choose_program for $arch$choose_hint"
   done
-  [ "$form" = compiled ] || choose_deno
+  [ "$form" = compiled ] || find_deno ||
+    die "cannot install the script build: it needs deno 2.9; use --deno FILE, or a release with runtime/$choose_hint"
   say "Using the $form build for $arch"
+  [ "$programs" != bin/aarch64 ] || in_release "$LARGE_PAGES" ||
+    say 'Warning: this release was not built for 16 KiB pages, so its compiled programs may crash on a Raspberry Pi 5'
+}
+
+detect_form() {
+  form=script
+  in_release "bin/$arch/$1" || return 0
+  # The device's AgentReleases may list only scripts.
+  if [ -f "$3" ] && [ "$(head -c 2 -- "$3")" = '#!' ] && can_use_scripts "$1"; then return 0; fi
+  if [ "$live" = yes ]; then
+    try_compiled "$1" "$2"
+    if [ -n "$trial_failure" ]; then
+      can_use_scripts "$1" ||
+        die "cannot run $1 $version on this machine: $trial_failure; falling back needs a release with scripts, and runtime/ or --deno FILE"
+      say "The compiled build does not run on this machine: $trial_failure"
+      return 0
+    fi
+  elif [ "$arch" = aarch64 ]; then
+    # We cannot try anything on the kernel that will boot the image, and scripts run with every page size.
+    if can_use_scripts "$1" || ! in_release "$LARGE_PAGES"; then
+      choose_hint='; --form compiled may crash with 16 KiB pages, as on a Raspberry Pi 5'
+      return 0
+    fi
+  fi
+  form=compiled
+}
+
+can_use_scripts() { in_release "bin/script/$1" && find_deno; }
+
+# try_compiled PROGRAM PATH: verifies and runs the program, and sets trial_failure if it fails.
+try_compiled() {
+  trial_failure=''
+  if [ "$dry" = no ]; then
+    # Next to its destination, because the temporary directory may be small or mounted noexec.
+    put_parent "$LIBRARY"
+    stage "bin/$arch/$1" "$2"
+  else
+    # A preview is worth a large download only where the outcome is in doubt.
+    [ "$(getconf PAGESIZE)" != 4096 ] || return 0
+    borrow "bin/$arch/$1"
+    if [ ! -x "$staged" ]; then
+      say "Assuming that the compiled build runs: a dry run cannot try it, because ${work%/*} is mounted noexec"
+      return 0
+    fi
+  fi
+  trial_code=0
+  # The braces also capture the shell's own "Segmentation fault".
+  { "$staged" --version || trial_code=$?; } </dev/null >"$work/output" 2>&1
+  [ "$trial_code" != 0 ] || return 0
+  trial_failure=$(first_output_line)
+  trial_failure=${trial_failure:-exit code $trial_code}
+  remove_leftovers
 }
 
 # Checks the ELF magic number and the machine type in bytes 18 and 19.
@@ -431,17 +484,16 @@ is_program() {
 }
 
 # Sets deno_file to a local Deno, or deno_path to one in the release. If neither is set, the installed one is kept.
-choose_deno() {
+# Fails if there is no Deno at all.
+find_deno() {
   deno_file='' deno_path=''
   if [ -n "$deno_given" ]; then
     deno_file=$(readlink -f -- "$deno_given") || deno_file=$deno_given
     is_program "$deno_file" || die "cannot use $deno_given: it is not a program for $arch"
-  elif [ -n "$(release_digest "runtime/$arch/deno")" ]; then
+  elif in_release "runtime/$arch/deno"; then
     deno_path=runtime/$arch/deno
   elif [ ! -f "$root$DENO" ]; then
-    [ "$live" = no ] || ! has deno || deno_file=$(readlink -f -- "$(command -v deno)") || :
-    { [ -n "$deno_file" ] && is_program "$deno_file"; } ||
-      die "cannot install the script build: it needs deno 2.9; use --deno FILE, or a release with runtime/$choose_hint"
+    [ "$live" = yes ] && has deno && is_program "$(command -v deno)" && deno_file=$(readlink -f -- "$(command -v deno)")
   fi
 }
 
@@ -534,9 +586,7 @@ put_release() {
   # shellcheck disable=SC2086 # a list of words
   mark $4
   put_temp=$(temp_of "$2")
-  if [ ! -f "$put_temp" ] || [ "$(digest_of "$put_temp")" != "$(release_digest "$1")" ]; then
-    fetch_verified "$1" "$put_temp"
-  fi
+  has_content "$1" "$put_temp" || fetch_verified "$1" "$put_temp"
   publish "$2" "$3" root:root
 }
 
@@ -649,7 +699,6 @@ install() {
   check_systemd
   open_release
   check_package
-  choose_form
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
     usage_error 'this device has no configuration yet: --device-id and --nats-server are required'
   fi
@@ -657,6 +706,8 @@ install() {
   # Check before downloading. If the installed updater is too old to answer, we ask the new one below.
   ask_condition "$(installed_updater)"
   [ "$condition" = unknown ] || require_idle
+  updater_path=$LIBRARY/fleet-updater-v$version
+  choose_form fleet-updater "$updater_path" "$(installed_updater)"
   choose_agent
   stage_programs
   if [ "$condition" = unknown ] && [ "$dry" = no ]; then
@@ -714,7 +765,7 @@ choose_agent() {
 # Stages and verifies the programs that changed, and runs Deno and the updater once, so that a working program is never
 # replaced by one that this machine cannot run.
 stage_programs() {
-  deno_now='' updater_now=$(installed_updater) updater_path=$LIBRARY/fleet-updater-v$version
+  deno_now='' updater_now=$(installed_updater)
   [ "$dry" = no ] || return 0
   put_parent "$LIBRARY"
   if [ "$form" = script ]; then
@@ -739,10 +790,19 @@ stage_programs() {
 # stage PATH-IN-RELEASE PATH: sets staged to a file with the release's content for PATH.
 stage() {
   staged=$root$2
-  [ ! -f "$staged" ] || [ "$(digest_of "$staged")" != "$(release_digest "$1")" ] || return 0
+  ! has_content "$1" "$staged" || return 0
   staged=$(temp_of "$2")
-  check_space "$1" "$(dirname -- "$staged")"
-  fetch_verified "$1" "$staged"
+  if ! has_content "$1" "$staged"; then
+    check_space "$1" "$(dirname -- "$staged")"
+    fetch_verified "$1" "$staged"
+  fi
+  chmod 755 "$staged"
+}
+
+# borrow PATH-IN-RELEASE: like stage, for a dry run, which must not write to the system.
+borrow() {
+  staged=$work/${1##*/}
+  has_content "$1" "$staged" || fetch_verified "$1" "$staged"
   chmod 755 "$staged"
 }
 

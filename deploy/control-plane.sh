@@ -18,7 +18,7 @@ CONTROL_READY_SECONDS=60
 control_install() {
   check_systemd
   choose_nats
-  choose_form
+  choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
   # Finds invalid options before anything has changed.
   nats_init --dry-run
@@ -74,15 +74,9 @@ stage_control_programs() {
   done
 }
 
-# A dry run needs fleetctl too, but must not write to the system.
+# A dry run needs fleetctl too.
 stage_or_borrow() {
-  if [ "$dry" = no ]; then
-    stage "$1" "$LIBRARY/${1##*/}"
-  else
-    staged=$work/${1##*/}
-    fetch_verified "$1" "$staged"
-    chmod 755 "$staged"
-  fi
+  if [ "$dry" = no ]; then stage "$1" "$LIBRARY/${1##*/}"; else borrow "$1"; fi
 }
 
 # Lists the changes in $work/init.

@@ -29,7 +29,7 @@ Deno.test("install.sh refuses an unsupported system in one line", () =>
     await refused({ FAKE_UID: "1000" }, /must run as root/);
     await refused({ FAKE_SYSTEMD: "244" }, /systemd 245 or newer is required, found 244/);
     await refused({ FAKE_SYSTEMD: "odd" }, /systemd 245 or newer is required, found an unknown version/);
-    await refused({ FAKE_PAGESIZE: "16384" }, /the script build: it needs deno 2\.9/);
+    await assertRefused(world, [...args, "--form=script"], /the script build: it needs deno 2\.9/);
     await Deno.rename(world.device("/run/systemd/system"), world.device("/run/systemd/was"));
     await refused({}, /this system is not running systemd/);
   }));

@@ -210,17 +210,17 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
     assert((await world.orders()).includes("userdel fleet-agent"));
   }));
 
-Deno.test("install.sh installs the script form with the deno that it is given, by page size or by wish", () =>
+Deno.test("install.sh installs the script form with the deno that it is given", () =>
   InstallWorld.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = [...firstInstall(world, release), "--deno", Deno.execPath()];
-    const { code, err, out } = await world.live(args, { env: { FAKE_PAGESIZE: "16384" } });
+    const { code, err, out } = await world.live([...args, "--form=script"]);
     assertEquals([code, err], [0, ""]);
     assertStringIncludes(out, "Using the script build for x86_64\n");
     assertStringIncludes(await Deno.readTextFile(world.device(`${LIBRARY}/fleet-agent-v1.0.0`)), "(script)");
     const deno = await Deno.stat(world.device(`${LIBRARY}/deno`));
     assertEquals([deno.size, (deno.mode ?? 0) & 0o777], [(await Deno.stat(Deno.execPath())).size, 0o755]);
-    assertStringIncludes((await world.live(args, { env: { FAKE_PAGESIZE: "16384" } })).out, "Nothing to change\n");
+    assertStringIncludes((await world.live(args)).out, "Nothing to change\n");
     const refused = await world.live([...args.slice(0, -1), world.path("password"), "--form=script"]);
     assertMatch(refused.err, /is not a program for x86_64/);
   }));

@@ -37,6 +37,7 @@ Deno.test("install.sh takes a release from an https URL, and fetches nothing tha
     assertEquals([code, err], [0, ""]);
     assertStringIncludes(out, "+ fleet-agent 1.0.0 is READY\n");
     assertMatch(out, /^Warning: trusting https:.*; use --sums-sha256 to verify the release\n/);
+    assertEquals(host.requests.filter(({ path }) => path.endsWith("/fleet-updater")).length, 1);
     const fromFolder = await world.tree();
     const requested = host.requests.length;
     assertStringIncludes((await install()).out, "Nothing to change\n");

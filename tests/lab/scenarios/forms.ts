@@ -13,7 +13,7 @@ const MIB = 1_048_576;
 const FOREIGN: Architecture = Deno.build.arch === "x86_64" ? "aarch64" : "x86_64";
 
 /** The device runs an agent of a version and a form, and has told so. */
-async function assertForm(lab: LabFleet, version: string, form: BinaryForm): Promise<void> {
+export async function assertForm(lab: LabFleet, version: string, form: BinaryForm): Promise<void> {
   await assertSound(lab, version);
   assertMatch(await lab.document(BUCKETS.deviceInfo), new RegExp(`"form":"${form}"`));
   assertMatch(await lab.device.sh("fleet-agent --version"), new RegExp(`^fleet-agent ${version} .*${form}\\)$`));
