@@ -23,7 +23,7 @@ export interface DeviceRequest extends CutRequest {
 export interface DeviceRequestTerms {
   /** As in `./dev NAME`. */
   readonly name: string;
-  readonly scenarios: readonly { readonly name: string; readonly title: string }[];
+  readonly scenarios: readonly { readonly name: string; readonly title: string; readonly system?: LabSystem }[];
   /** Systems of its devices. */
   readonly systems: readonly LabSystem[];
   /** Systems of a command line that names none. */
@@ -64,6 +64,10 @@ function read(
   const oddScenario = positionals.find((scenario) => !names.includes(scenario));
   if (oddScenario !== undefined) {
     throw new TypeError(`unknown scenario "${oddScenario}"; ./dev ${name} --list names them`);
+  }
+  for (const { name, system } of scenarios) {
+    if (system === undefined || !positionals.includes(name) || values.system.includes(system)) continue;
+    throw new TypeError(`scenario "${name}" needs --system ${system}`);
   }
   return {
     systems: values.system.filter(isSystem),

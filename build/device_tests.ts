@@ -82,6 +82,8 @@ export interface DeviceTests {
   readonly environment: Readonly<Record<string, string>>;
   /** What must have ended; tests of the harness itself report beside it. */
   readonly request: DeviceRequest;
+  /** Whether a scenario is meant for a system. Default yes */
+  readonly runsOn?: (scenario: string, system: LabSystem) => boolean;
 }
 
 /** Waits for the end of a child that is also to end when this program is, with the same signal and before it. */
@@ -112,7 +114,7 @@ async function statusOf(child: Deno.ChildProcess): Promise<Deno.CommandStatus> {
  * @throws {StopRequest} when a signal has ended them
  */
 export async function runDeviceTests(tests: DeviceTests): Promise<boolean> {
-  const { folder, filter, environment, request } = tests;
+  const { folder, filter, environment, request, runsOn = () => true } = tests;
   const directory = await makeRunFolder();
   const report = `${directory}/report`;
   try {
@@ -128,7 +130,7 @@ export async function runDeviceTests(tests: DeviceTests): Promise<boolean> {
     await write(`\n${renderMatrix(results)}\n${renderFigures(results)}`);
     const ended = new Set(results.map(({ scenario, system }) => `${scenario} ${system}`));
     const areAllThere = request.systems.every((system) =>
-      request.scenarios.every((scenario) => ended.has(`${scenario} ${system}`))
+      request.scenarios.every((scenario) => !runsOn(scenario, system) || ended.has(`${scenario} ${system}`))
     );
     return success && areAllThere;
   } finally {

@@ -7,7 +7,7 @@
 import { VM_SYSTEMS } from "../tests/lab/lab_image.ts";
 import { ensureVmImage } from "../tests/vm/vm_image.ts";
 import { VM_VARIABLE, vmMachineProblem } from "../tests/vm/vm_machine.ts";
-import { VM_SCENARIOS } from "../tests/vm/vm_scenarios.ts";
+import { scenariosOf, VM_SCENARIOS } from "../tests/vm/vm_scenarios.ts";
 import { CUT_OPTIONS_USAGE, type DeviceRequest } from "./device_request.ts";
 import { type DeviceCommand, runDeviceCommand, runDeviceTests } from "./device_tests.ts";
 
@@ -35,6 +35,7 @@ function runScenarios(request: DeviceRequest): Promise<boolean> {
     filter: filterOf(request),
     environment: { [VM_VARIABLE]: "1" },
     request,
+    runsOn: (name, system) => scenariosOf(system).some((scenario) => scenario.name === name),
   });
 }
 

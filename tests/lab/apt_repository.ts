@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { endingWithUs, makeRunFolder, removeRunFolder } from "./run_folder.ts";
+import { runProgram } from "./run_program.ts";
 
 /** A package. */
 export interface LabPackage {
@@ -15,8 +16,10 @@ export interface LabPackage {
   readonly version: string;
   readonly depends?: string;
   readonly conflicts?: string;
-  /** Files by path, without the first slash. */
-  readonly files?: Readonly<Record<string, string>>;
+  /** Path of a real package whose files and scripts it starts with. */
+  readonly basedOn?: string;
+  /** Files by path, without the first slash. A script is made executable. */
+  readonly files?: Readonly<Record<string, string | Uint8Array>>;
   /** Those of them that are configuration. */
   readonly conffiles?: readonly string[];
   /** Body of the script that runs before it is unpacked. */
@@ -37,30 +40,13 @@ export const REPOSITORY_TOOLS = ["dpkg-deb", "gpg", "gpg-agent"] as const;
 
 const FUTURE_MS = 3 * 24 * 3_600_000;
 
-async function run(program: string, args: readonly string[], stdin?: string): Promise<string> {
-  const child = new Deno.Command(program, {
-    args: [...args],
-    stdin: stdin === undefined ? "null" : "piped",
-    stdout: "piped",
-    stderr: "piped",
-  }).spawn();
-  if (stdin !== undefined) {
-    const writer = child.stdin.getWriter();
-    await writer.write(new TextEncoder().encode(stdin));
-    await writer.close();
-  }
-  const { success, stdout, stderr } = await child.output();
-  if (!success) throw new Error(`Cannot run ${program}: ${new TextDecoder().decode(stderr).trim()}`);
-  return new TextDecoder().decode(stdout);
-}
-
 /** An agent's socket is beside its keys, whose own path may be too long for one; in the machine's /run it would stay. */
 const RUN_GPG =
   'mount -t tmpfs lab /run; mkdir /run/key; mount --bind "$1" /run/key; shift; exec gpg --homedir /run/key "$@"';
 
 function gpg(keyFolder: string, args: readonly string[], stdin?: string): Promise<string> {
   const command = endingWithUs(["sh", "-euc", RUN_GPG, "sh", keyFolder, "--batch", ...args]);
-  return run(command.program, command.args, stdin);
+  return runProgram(command.program, command.args, stdin);
 }
 
 interface BuiltPackage {
@@ -136,7 +122,8 @@ export class AptRepository implements AsyncDisposable {
   async build(one: LabPackage): Promise<BuiltPackage> {
     const folder = await Deno.makeTempDir({ dir: this.#directory, prefix: "package-" });
     await Deno.chmod(folder, 0o755);
-    await Deno.mkdir(`${folder}/DEBIAN`, { mode: 0o755 });
+    if (one.basedOn === undefined) await Deno.mkdir(`${folder}/DEBIAN`, { mode: 0o755 });
+    else await runProgram("dpkg-deb", ["--raw-extract", one.basedOn, folder]);
     const control = [
       `Package: ${one.name}`,
       `Version: ${one.version}`,
@@ -149,10 +136,11 @@ export class AptRepository implements AsyncDisposable {
       "Description: a package of the lab",
     ].join("\n");
     await Deno.writeTextFile(`${folder}/DEBIAN/control`, `${control}\n`);
-    const files: Record<string, string> = { [`usr/share/${one.name}/version`]: `${one.version}\n`, ...one.files };
-    for (const [path, text] of Object.entries(files)) {
+    const files = { [`usr/share/${one.name}/version`]: `${one.version}\n`, ...one.files };
+    for (const [path, content] of Object.entries(files)) {
       await Deno.mkdir(`${folder}/${path.slice(0, path.lastIndexOf("/"))}`, { recursive: true, mode: 0o755 });
-      await Deno.writeTextFile(`${folder}/${path}`, text);
+      if (typeof content !== "string") await Deno.writeFile(`${folder}/${path}`, content);
+      else await Deno.writeTextFile(`${folder}/${path}`, content, { mode: content.startsWith("#!") ? 0o755 : 0o644 });
     }
     if (one.payloadBytes !== undefined) {
       const bytes = new Uint8Array(one.payloadBytes);
@@ -169,7 +157,7 @@ export class AptRepository implements AsyncDisposable {
     }
     const fileName = `${one.name}_${one.version}_all.deb`;
     const path = `${this.#directory}/${fileName}`;
-    await run("dpkg-deb", ["--build", "--root-owner-group", "-Znone", folder, path]);
+    await runProgram("dpkg-deb", ["--build", "--root-owner-group", "-Znone", folder, path]);
     const bytes = await Deno.readFile(path);
     await Deno.remove(folder, { recursive: true });
     return { name: one.name, fileName, bytes, control };

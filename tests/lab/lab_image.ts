@@ -13,10 +13,11 @@ import { endingWithUs, labCache, makeRunFolder, removeRunFolder } from "./run_fo
 export const CURRENT_SYSTEMS = ["debian-12", "debian-13"] as const;
 /** Systems that containers run: the oldest one has what the others no longer show. */
 export const LAB_SYSTEMS = ["debian-11", ...CURRENT_SYSTEMS] as const;
+const ARM_SYSTEMS = ["debian-12-arm64", "raspberry-pi"] as const;
 /** Systems that virtual machines run: those of another architecture cost them no more than their own. */
-export const VM_SYSTEMS = [...CURRENT_SYSTEMS, "debian-12-arm64"] as const;
+export const VM_SYSTEMS = [...CURRENT_SYSTEMS, ...ARM_SYSTEMS] as const;
 /** Every system, in the order in which people see them. */
-export const ALL_SYSTEMS = [...LAB_SYSTEMS, "debian-12-arm64"] as const;
+export const ALL_SYSTEMS = [...LAB_SYSTEMS, ...ARM_SYSTEMS] as const;
 /** One of {@link ALL_SYSTEMS}. */
 export type LabSystem = (typeof ALL_SYSTEMS)[number];
 
@@ -25,11 +26,12 @@ const SUITES: Readonly<Record<LabSystem, string>> = {
   "debian-12": "bookworm",
   "debian-13": "trixie",
   "debian-12-arm64": "bookworm",
+  "raspberry-pi": "trixie",
 };
 
 /** Architecture of a system's devices: this machine's, unless its name says another. */
 export function systemArchitecture(system: LabSystem): Architecture {
-  return system === "debian-12-arm64" ? "aarch64" : Deno.build.arch;
+  return ARM_SYSTEMS.some((name) => name === system) ? "aarch64" : Deno.build.arch;
 }
 
 /** What a small real device has, what installs it, and rootless Podman; minbase leaves out what is only recommended. */
@@ -112,6 +114,11 @@ export function sourcesFor(text: string, own: string, suite: string): string {
   return text.replaceAll(new RegExp(`(?<=\\s)${own}(?=[-\\s]|$)`, "g"), suite);
 }
 
+/** Adds the component that has a Raspberry Pi's firmware, in either format of sources. */
+export function withFirmware(sources: string): string {
+  return sources.replaceAll(/^(?:Components:|deb )(?!.*non-free-firmware).* main\b/gm, "$& non-free-firmware");
+}
+
 async function debianSources(suite: string): Promise<{ readonly text: string; readonly extension: string }> {
   const own = /^VERSION_CODENAME=(\w+)$/m.exec(await readIfThere("/etc/os-release"))?.[1] ?? "";
   const names = [...Deno.readDirSync(SOURCES_DIRECTORY)].map(({ name }) => name).filter((name) =>
@@ -160,16 +167,20 @@ export async function bootstrap(system: LabSystem, packages: readonly string[], 
   const suite = SUITES[system];
   const { text, extension } = await debianSources(suite);
   const sources = `${work}/sources.${extension}`;
-  await Deno.writeTextFile(sources, text);
+  const isPi = system === "raspberry-pi";
+  await Deno.writeTextFile(sources, isPi ? withFirmware(text) : text);
   const architecture = DEB_ARCHITECTURES[systemArchitecture(system)];
   const { program, args } = endingWithUs([
     ...["mmdebstrap", "--variant=minbase", `--architectures=${architecture}`, `--include=${packages.join(",")}`],
+    // Scenarios offer the firmware package again, as a newer version.
+    ...(isPi ? ["--skip=cleanup/apt/cache"] : []),
     ...[suite, `${work}/root`, sources],
   ]);
   const { success, stderr } = await new Deno.Command(program, {
     args,
     // Kernels of machines start without an initial ramdisk, which takes a foreign processor minutes to make.
-    env: { INITRD: "No" },
+    // The default arm64 CPU of qemu-user spends most of its time on pointer authentication.
+    env: { INITRD: "No", ...(architecture === "arm64" ? { QEMU_CPU: "cortex-a76" } : {}) },
     stdin: "null",
     stdout: "null",
     stderr: "piped",

@@ -7,6 +7,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { waitUntil } from "../nats/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet, type LabFleetOptions, UPDATER } from "./lab_fleet.ts";
+import type { LabSystem } from "./lab_image.ts";
 
 /** What a scenario measures; units are in the names. */
 export type NoteFigure = (name: string, value: number) => void;
@@ -16,6 +17,8 @@ export interface Scenario {
   readonly name: string;
   readonly title: string;
   readonly options?: Omit<LabFleetOptions, "system">;
+  /** The only system that it runs on. Default all */
+  readonly system?: LabSystem;
   /** Whether a short run has the time for it. Default no */
   readonly inShort?: boolean;
   /** Programs of this machine that it needs besides those of the lab. */

@@ -20,8 +20,7 @@ Deno.test({
     (problem === undefined ? "" : ` (skipped: ${problem})`),
   ignore: problem !== undefined,
   fn: () => {
-    const { disk } = vmImage(SYSTEM);
-    const image = disk.slice(0, disk.lastIndexOf("/"));
+    const image = vmImage(SYSTEM).folder;
     return assertInterruptible({ args: ["vm", "--system", SYSTEM, "good-upgrade"], image, until: "qemu-system" });
   },
 });

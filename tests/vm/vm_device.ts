@@ -8,8 +8,9 @@
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "../lab/device.ts";
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
+import { runProgram } from "../lab/run_program.ts";
 import { waitUntil } from "../nats/wait_until.ts";
-import { machineCommand } from "./vm_hardware.ts";
+import { machineCommand, type VmBoot } from "./vm_hardware.ts";
 import { GUEST_PORTS, SHARED_FOLDER, vmImage } from "./vm_image.ts";
 import { bridgeSocket, freePort, runScript, sendFiles, shellQuote } from "./vm_wires.ts";
 
@@ -42,6 +43,13 @@ child=$!
 until wait $child; [ ! -d /proc/$child ]; do :; done
 exit 0`;
 
+/** Makes the folder of a new device, with its own copy of a system's disk. */
+export async function copyDisk(system: LabSystem): Promise<string> {
+  const directory = await makeRunFolder();
+  await runProgram("cp", ["--sparse=always", "--reflink=auto", vmImage(system).disk, `${directory}/disk.img`]);
+  return directory;
+}
+
 /** A booted, or switched off, virtual machine. */
 export class VmDevice extends Device {
   override readonly system: LabSystem;
@@ -53,7 +61,8 @@ export class VmDevice extends Device {
   #keeper: Deno.ChildProcess | null = null;
   #ended: Promise<unknown> = Promise.resolve();
 
-  private constructor({ system, binds }: LabDeviceOptions, directory: string) {
+  /** @param directory From {@link copyDisk} */
+  constructor({ system, binds }: LabDeviceOptions, directory: string) {
     super();
     this.system = system;
     this.directory = directory;
@@ -61,18 +70,13 @@ export class VmDevice extends Device {
     this.#bridge = bridgeSocket(this.hostPath(), () => this.#ports.updater);
   }
 
-  /**
-   * Makes a device, switched off.
-   *
-   * @param options System, shared files
-   */
-  static async create(options: LabDeviceOptions): Promise<VmDevice> {
-    const directory = await makeRunFolder();
-    const { success, stderr } = await new Deno.Command("cp", {
-      args: ["--sparse=always", "--reflink=auto", vmImage(options.system).disk, `${directory}/disk.img`],
-    }).output();
-    if (!success) throw new Error(`Cannot make the device's disk: ${new TextDecoder().decode(stderr)}`);
-    return new VmDevice(options, directory);
+  protected get disk(): string {
+    return `${this.directory}/disk.img`;
+  }
+
+  /** Chooses what to boot, each time the machine is switched on. */
+  protected load(): Promise<VmBoot> {
+    return Promise.resolve({ kernel: vmImage(this.system).kernel });
   }
 
   override get isOn(): boolean {
@@ -114,10 +118,11 @@ export class VmDevice extends Device {
   }
 
   async #switchOn(): Promise<void> {
+    const boot = await this.load();
     for (const name of ["shell", "updater", "files"] as const) this.#ports[name] = freePort();
     const log = await Deno.open(`${this.directory}/console.log`, { create: true, append: true });
     const child = new Deno.Command("setpriv", {
-      args: ["--pdeathsig", "HUP", "sh", "-c", KEEPER, "sh", this.directory, ...this.#machine()],
+      args: ["--pdeathsig", "HUP", "sh", "-c", KEEPER, "sh", this.directory, ...this.#machine(boot)],
       stdin: "null",
       stdout: "piped",
       stderr: "piped",
@@ -132,11 +137,11 @@ export class VmDevice extends Device {
     });
   }
 
-  #machine(): string[] {
+  #machine(boot: VmBoot): string[] {
     return machineCommand({
       arch: systemArchitecture(this.system),
-      disk: `${this.directory}/disk.img`,
-      kernel: vmImage(this.system).kernel,
+      disk: this.disk,
+      ...boot,
       ports: (["shell", "updater", "files"] as const).map((name) => [this.#ports[name], GUEST_PORTS[name]]),
     });
   }
@@ -175,7 +180,7 @@ export class VmDevice extends Device {
 
 /** Devices that are virtual machines. */
 export const MACHINES: DeviceKind = {
-  create: (options) => VmDevice.create(options),
+  create: async (options) => new VmDevice(options, await copyDisk(options.system)),
   // The user network of qemu.
   hostAddress: "10.0.2.2",
   // A machine that is emulated on a busy one can be starved for minutes.

@@ -5,12 +5,21 @@
  */
 import type { Architecture } from "../../contracts/formats.ts";
 
+/** What a boot loader would choose. */
+export interface VmBoot {
+  readonly kernel: string;
+  readonly initrd?: string;
+  /** Default: the whole disk is the root. */
+  readonly commandLine?: string;
+  /** Default: the board's. */
+  readonly cpu?: string;
+}
+
 /** What a virtual machine is made of. */
-export interface VmParts {
+export interface VmParts extends VmBoot {
   readonly arch: Architecture;
   /** Raw image of the file system. */
   readonly disk: string;
-  readonly kernel: string;
   /** Ports of the loopback interface here to ports of the machine. */
   readonly ports: readonly (readonly [here: number, there: number])[];
 }
@@ -18,6 +27,7 @@ export interface VmParts {
 interface Board {
   readonly program: string;
   readonly words: readonly string[];
+  readonly cpu: string;
   /** Name of the first serial line. */
   readonly console: string;
 }
@@ -27,10 +37,11 @@ const BOARDS: Readonly<Record<Architecture, Board>> = {
   // qemu's usual firmware waits for a timer, on a busy machine now and then for ever (one of 25 boots): this one does not.
   x86_64: {
     program: "qemu-system-x86_64",
-    words: ["-machine", "q35", "-bios", "qboot.rom", "-cpu", "Nehalem,+rdrand"],
+    words: ["-machine", "q35", "-bios", "qboot.rom"],
+    cpu: "Nehalem,+rdrand",
     console: "ttyS0",
   },
-  aarch64: { program: "qemu-system-aarch64", words: ["-machine", "virt", "-cpu", "cortex-a76"], console: "ttyAMA0" },
+  aarch64: { program: "qemu-system-aarch64", words: ["-machine", "virt"], cpu: "cortex-a76", console: "ttyAMA0" },
 };
 
 const MEMORY_MIB = 1024;
@@ -47,19 +58,21 @@ export function emulatorOf(arch: Architecture): string {
  *
  * @param parts Disk, kernel, ports
  */
-export function machineCommand({ arch, disk, kernel, ports }: VmParts): string[] {
-  const { program, words, console } = BOARDS[arch];
+export function machineCommand(parts: VmParts): string[] {
+  const { arch, disk, kernel, initrd, ports, commandLine = "root=/dev/nvme0n1 rw" } = parts;
+  const { program, words, cpu, console } = BOARDS[arch];
   const forwards = ports.map(([here, there]) => `hostfwd=tcp:127.0.0.1:${here}-:${there}`);
   // Nothing on the machine looks for its devices, and not every kernel has the bus of the network built in.
-  const kernelLine = `root=/dev/nvme0n1 rw console=${console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
+  const kernelLine = `${commandLine} console=${console} net.ifnames=0 mitigations=off panic=-1 quiet ` +
     "systemd.show_status=no modules_load=virtio_pci";
   return [
     program,
-    ...["-accel", "tcg,thread=multi", ...words, "-smp", PROCESSORS, "-m", `${MEMORY_MIB}`],
+    ...["-accel", "tcg,thread=multi", ...words, "-cpu", parts.cpu ?? cpu, "-smp", PROCESSORS, "-m", `${MEMORY_MIB}`],
     ...["-nodefaults", "-display", "none", "-serial", "stdio", "-no-reboot"],
     ...["-drive", `file=${disk},if=none,id=disk,format=raw,cache=writeback`],
     ...["-device", "nvme,drive=disk,serial=1", "-device", "virtio-rng-pci"],
     ...["-netdev", ["user,id=net", ...forwards].join(","), "-device", "virtio-net-pci,netdev=net,romfile="],
+    ...(initrd === undefined ? [] : ["-initrd", initrd]),
     ...["-kernel", kernel, "-append", kernelLine],
   ];
 }

@@ -8,26 +8,25 @@ import { createHash } from "node:crypto";
 import { bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
+import { runProgram } from "../lab/run_program.ts";
+import { CARD_RECIPE, writeCard } from "./raspberry_pi/card.ts";
 
 /** Ports on which a device lets this machine in. */
 export const GUEST_PORTS = { shell: 22, updater: 23, files: 24 } as const;
 /** Where a device has files of this machine. */
 export const SHARED_FOLDER = "/mnt";
 
-function packagesOf(system: LabSystem): string[] {
-  return [
-    "systemd",
-    "systemd-sysv",
-    "dbus",
-    "dbus-user-session",
-    "libpam-systemd",
-    "ca-certificates",
-    "udev",
-    "iproute2",
-    `linux-image-cloud-${DEB_ARCHITECTURES[systemArchitecture(system)]}`,
-    "socat",
-  ];
-}
+const PACKAGES = [
+  "systemd",
+  "systemd-sysv",
+  "dbus",
+  "dbus-user-session",
+  "libpam-systemd",
+  "ca-certificates",
+  "udev",
+  "iproute2",
+  "socat",
+] as const;
 
 const DISK_BYTES = 4 * 1024 ** 3;
 
@@ -92,8 +91,29 @@ const MASKED = [
   ...["configfs", "dm_mod", "drm", "efi_pstore", "fuse", "loop"].map((name) => `modprobe@${name}.service`),
 ] as const;
 
+interface Recipe {
+  readonly packages: readonly string[];
+  readonly files: Readonly<Record<string, string>>;
+  readonly masked: readonly string[];
+}
+
+function recipeOf(system: LabSystem): Recipe {
+  if (system !== "raspberry-pi") {
+    const kernel = `linux-image-cloud-${DEB_ARCHITECTURES[systemArchitecture(system)]}`;
+    return { packages: [...PACKAGES, kernel], files: FILES, masked: MASKED };
+  }
+  return {
+    ...CARD_RECIPE,
+    packages: [...PACKAGES, ...CARD_RECIPE.packages],
+    files: { ...FILES, ...CARD_RECIPE.files },
+    // Only udev finds a partition by its PARTUUID.
+    masked: MASKED.filter((unit) => !unit.includes("udev")),
+  };
+}
+
 /** What a system's devices start from. */
 export interface VmImage {
+  readonly folder: string;
   /** A raw image of the file system. */
   readonly disk: string;
   readonly kernel: string;
@@ -101,9 +121,9 @@ export interface VmImage {
 
 /** Where a system's image is, whether made or not: another recipe is another image. */
 export function vmImage(system: LabSystem): VmImage {
-  const recipe = createHash("sha256").update(JSON.stringify([packagesOf(system), FILES, ENABLED, MASKED, DISK_BYTES]));
+  const recipe = createHash("sha256").update(JSON.stringify([recipeOf(system), ENABLED, DISK_BYTES]));
   const folder = `${labCache()}/vm-${system}-${recipe.digest("hex").slice(0, 8)}`;
-  return { disk: `${folder}/disk.img`, kernel: `${folder}/vmlinuz` };
+  return { folder, disk: `${folder}/disk.img`, kernel: `${folder}/vmlinuz` };
 }
 
 /** Whether a system's image has been made. */
@@ -125,35 +145,37 @@ export function hasVmImage(system: LabSystem): boolean {
 export async function ensureVmImage(system: LabSystem, say: (line: string) => void): Promise<void> {
   if (hasVmImage(system)) return;
   say(`making the disk of ${system} (a few minutes, once)`);
-  const { disk } = vmImage(system);
-  const target = disk.slice(0, disk.lastIndexOf("/"));
+  const recipe = recipeOf(system);
   const work = await makeRunFolder();
   try {
-    await bootstrap(system, packagesOf(system), work);
-    await configure(`${work}/root`);
+    await bootstrap(system, recipe.packages, work);
+    await configure(`${work}/root`, recipe);
     await Deno.mkdir(`${work}/made`);
-    await takeKernel(`${work}/root/boot`, `${work}/made/vmlinuz`);
     const made = await Deno.create(`${work}/made/disk.img`);
     await made.truncate(DISK_BYTES);
     made.close();
-    await run("mkfs.ext4", ["-q", "-d", `${work}/root`, `${work}/made/disk.img`]);
+    if (system === "raspberry-pi") await writeCard(`${work}/root`, `${work}/made`);
+    else {
+      await takeKernel(`${work}/root/boot`, `${work}/made/vmlinuz`);
+      await runProgram("mkfs.ext4", ["-q", "-d", `${work}/root`, `${work}/made/disk.img`]);
+    }
     await removeOutdated(system);
-    await Deno.rename(`${work}/made`, target);
+    await Deno.rename(`${work}/made`, vmImage(system).folder);
   } finally {
     await removeRunFolder(work);
   }
 }
 
-async function configure(root: string): Promise<void> {
+async function configure(root: string, { files, masked }: Recipe): Promise<void> {
   await Deno.chmod(root, 0o755);
-  for (const [path, text] of Object.entries(FILES)) {
+  for (const [path, text] of Object.entries(files)) {
     await Deno.mkdir(`${root}/${path.slice(0, path.lastIndexOf("/"))}`, { recursive: true });
     await Deno.writeTextFile(`${root}/${path}`, text);
   }
-  await run("systemctl", [`--root=${root}`, "--quiet", "enable", ...ENABLED]);
-  await run("systemctl", [`--root=${root}`, "--quiet", "mask", ...MASKED]);
+  await runProgram("systemctl", [`--root=${root}`, "--quiet", "enable", ...ENABLED]);
+  await runProgram("systemctl", [`--root=${root}`, "--quiet", "mask", ...masked]);
   await Deno.writeTextFile(`${root}/etc/machine-id`, "");
-  await run("systemd-machine-id-setup", [`--root=${root}`]);
+  await runProgram("systemd-machine-id-setup", [`--root=${root}`]);
 }
 
 async function takeKernel(boot: string, target: string): Promise<void> {
@@ -171,16 +193,4 @@ async function removeOutdated(system: LabSystem): Promise<void> {
   for await (const { name } of Deno.readDir(labCache())) {
     if (outdated.test(name)) await Deno.remove(`${labCache()}/${name}`, { recursive: true });
   }
-}
-
-async function run(command: string, args: readonly string[]): Promise<void> {
-  const { success, stderr } = await new Deno.Command(command, {
-    args: [...args],
-    stdin: "null",
-    stdout: "null",
-    stderr: "piped",
-  }).output();
-  if (success) return;
-  const last = new TextDecoder().decode(stderr).trim().split("\n").at(-1);
-  throw new Error(`Cannot make the disk: ${command}: ${last}`);
 }

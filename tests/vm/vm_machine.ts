@@ -5,6 +5,7 @@
  */
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { hasTool } from "../lab/lab_machine.ts";
+import { CARD_TOOLS } from "./raspberry_pi/card.ts";
 import { emulatorOf } from "./vm_hardware.ts";
 import { hasVmImage } from "./vm_image.ts";
 
@@ -22,9 +23,12 @@ export function vmMachineProblem(systems: readonly LabSystem[]): string | undefi
   if (Deno.build.arch !== "x86_64") return "needs an x86_64 machine";
   if (Deno.uid() !== 0) return "needs root";
   const emulators = systems.map((system) => emulatorOf(systemArchitecture(system)));
-  const missing = [...new Set([...emulators, ...TOOLS])].filter((tool) => !hasTool(tool));
+  const cardTools = systems.includes("raspberry-pi") ? CARD_TOOLS : [];
+  const missing = [...new Set([...emulators, ...TOOLS, ...cardTools])].filter((tool) => !hasTool(tool));
   if (missing.length > 0) {
-    return `needs ${missing.join(", ")} (apt install qemu-system-x86 qemu-system-arm mmdebstrap)`;
+    return `needs ${
+      missing.join(", ")
+    } (apt install qemu-system-x86 qemu-system-arm mmdebstrap mtools dosfstools fdisk)`;
   }
   const withoutDisk = systems.find((system) => !hasVmImage(system) && !canInstall(system));
   if (withoutDisk === undefined) return undefined;

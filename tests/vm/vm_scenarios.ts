@@ -5,6 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { REPOSITORY_TOOLS } from "../lab/apt_repository.ts";
+import type { LabSystem } from "../lab/lab_image.ts";
 import { CutRounds } from "../lab/power_cuts/cut_round.ts";
 import { assertSound, type Scenario } from "../lab/scenario.ts";
 import { INTERRUPTIONS } from "../lab/scenarios/interruptions.ts";
@@ -12,6 +13,7 @@ import { POWER_CUTS } from "../lab/scenarios/power_cuts.ts";
 import { SYSTEM_UPGRADES } from "../lab/scenarios/system_upgrades.ts";
 import { UPGRADES } from "../lab/scenarios/upgrades.ts";
 import { withApt } from "../lab/system_upgrade_lab.ts";
+import { BOOT_SCENARIOS } from "./raspberry_pi/scenarios.ts";
 
 /*
  * The product's own bounds of the agent's start and stop; for the rest more than an emulated processor needs on a busy
@@ -62,9 +64,16 @@ function onMachines({ options: { updaterBounds: _fast, ...options } = {}, ...sce
   return { ...scenario, options: { ...BOUNDS, ...options } };
 }
 
+const PI_SCENARIOS: readonly Scenario[] = [...BOOT_SCENARIOS];
+
 /** Every scenario of the virtual devices. */
 export const VM_SCENARIOS: readonly Scenario[] = [
   ...[...UPGRADES, ...INTERRUPTIONS, ...SYSTEM_UPGRADES].filter(({ name }) => FROM_LAB.has(name)),
   oneOfEach,
   ...POWER_CUTS,
+  ...PI_SCENARIOS.map((scenario): Scenario => ({ ...scenario, system: "raspberry-pi" })),
 ].map(onMachines);
+
+export function scenariosOf(system: LabSystem): Scenario[] {
+  return VM_SCENARIOS.filter((scenario) => (scenario.system ?? system) === system);
+}

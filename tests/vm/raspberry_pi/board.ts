@@ -1,0 +1,47 @@
+/**
+ * A virtual Raspberry Pi. It boots what its card says, or does not boot, and it has no clock.
+ *
+ * @module
+ */
+import type { DeviceKind } from "../../lab/device.ts";
+import { copyDisk, MACHINES, VmDevice } from "../vm_device.ts";
+import type { VmBoot } from "../vm_hardware.ts";
+import { loadSystem, type Model, MODELS } from "./boot_loader.ts";
+import { readCard } from "./card.ts";
+
+const NO_CLOCK = "initcall_blacklist=pl031_driver_init";
+
+export class RaspberryPi extends VmDevice {
+  /** The model that the card is in at the next boot. */
+  model: Model = "pi5";
+  /** Whether the clock is set shortly after each boot. */
+  reachesTimeServer = true;
+  /** The file on the card that the running kernel came from. */
+  kernelPath = "";
+
+  override async boot(): Promise<void> {
+    await super.boot();
+    if (this.reachesTimeServer) await this.setClock();
+  }
+
+  /** Stands in for NTP, which needs a fixed port. */
+  async setClock(): Promise<void> {
+    await this.sh(`date --set=@${Math.ceil(Date.now() / 1_000)}`);
+  }
+
+  protected override async load(): Promise<VmBoot> {
+    const system = await loadSystem((path) => readCard(this.disk, path), this.model);
+    this.kernelPath = system.kernelPath;
+    const [kernel, initrd] = [`${this.directory}/kernel`, `${this.directory}/initrd`];
+    await Deno.writeFile(kernel, system.kernel);
+    const boot = { kernel, cpu: MODELS[this.model].cpu, commandLine: `${system.commandLine} ${NO_CLOCK}` };
+    if (system.initramfs === null) return boot;
+    await Deno.writeFile(initrd, system.initramfs);
+    return { ...boot, initrd };
+  }
+}
+
+export const RASPBERRY_PIS: DeviceKind = {
+  ...MACHINES,
+  create: async (options) => new RaspberryPi(options, await copyDisk(options.system)),
+};
