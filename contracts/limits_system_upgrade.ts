@@ -74,6 +74,15 @@ export const REBOOT_RETRY_MS = 20 * SECOND_MS;
 /** Time in which a reboot that is under way must end this process, in ms: twice systemd's own bound on one job. */
 export const REBOOT_UNDER_WAY_MS = 15 * MINUTE_MS;
 
+// ---- A Raspberry Pi's boot partition ----
+
+/** Maximum size of `config.txt` or a file that it includes, in bytes: one that explains every option has 50 KiB. */
+export const BOOT_CONFIG_MAX_BYTES = 256 * KIB;
+/** Maximum number of boot configuration files that are read: distributions include two or three. */
+export const BOOT_CONFIG_FILES_MAX = 64;
+/** Timeout for copying or checking the boot files, in ms: 200 MiB on a card that writes 200 KiB/s. */
+export const BOOT_COPY_TIMEOUT_MS = 20 * MINUTE_MS;
+
 // ---- The agent's part ----
 
 /** Maximum number of system upgrade intents that an agent tracks; the operator removes each when its run ends. */

@@ -77,6 +77,8 @@ function largestStatus() {
       kernelAfter: short,
       bootIdBefore: short,
       bootIdAfter: short,
+      bootFallback: true,
+      bootRisk: dense(limits.DETAIL_MAX_CHARS),
     },
     failedCommand: largestReport(),
     journalUnit: short,

@@ -170,6 +170,8 @@ export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
   kernelAfter: optional(shortText),
   bootIdBefore: optional(shortText),
   bootIdAfter: optional(shortText),
+  bootFallback: optional(flag),
+  bootRisk: optional(detail),
 });
 /** What an upgrade changed. */
 export type SystemUpgradeSummary = {
@@ -187,6 +189,10 @@ export type SystemUpgradeSummary = {
   readonly kernelAfter?: string;
   readonly bootIdBefore?: string;
   readonly bootIdAfter?: string;
+  /** True while the device boots a copy of its earlier kernel, which it does until an upgrade succeeds. */
+  readonly bootFallback?: boolean;
+  /** Why a power cut during this upgrade could leave the device unable to boot. */
+  readonly bootRisk?: string;
 };
 
 const outputLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });

@@ -133,6 +133,8 @@ function systemUpgradeFields(task: SystemUpgradeOnDevice, status: SystemUpgradeS
     ["Kept back", names(summary.kept)],
     ["Downloaded", summary.downloadedBytes === undefined ? undefined : byteSize(summary.downloadedBytes)],
     ["Kernel", kernelText(summary)],
+    ["Boots", summary.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined],
+    ["Boot risk", toned(summary.bootRisk, "busy")],
     ["Heartbeat", status.phase === "succeeded" ? heartbeat : undefined],
     ["Detail", status.detail],
     ["Error", toned(status.error, "bad")],

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
+import type { SystemUpgradeStatus, SystemUpgradeSummary } from "../../contracts/system_upgrade.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
@@ -94,9 +94,14 @@ export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], n
     {
       title: "ERROR",
       cuttable: true,
-      cell: ({ status }) => status.kind === "unreadable" ? status.problem : reportedValue(status)?.error,
+      cell: ({ status }) => status.kind === "unreadable" ? status.problem : errorOrRisk(reportedValue(status)),
     },
   ];
+}
+
+/** A boot risk matters until the device is back, and is the first thing to know if it never is. */
+function errorOrRisk({ error, completedAt, summary }: Partial<SystemUpgradeStatus> = {}): string | undefined {
+  return error ?? (completedAt === undefined && summary?.bootRisk ? `boot risk: ${summary.bootRisk}` : undefined);
 }
 
 /** Upgraded, removed and kept back: `41, -1, 2 kept`. */

@@ -6,6 +6,7 @@
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import { EMPTY_LEDGER, type Ledger, type LedgerRun, type UpgradeFailure } from "../../updater/system_upgrade/ledger.ts";
+import type { BootFallback } from "../../updater/system_upgrade/ports.ts";
 import { beginRun, moveRun, type RunMove, type SystemEvent } from "../../updater/system_upgrade/transitions.ts";
 
 /** Time at which the sample attempt is accepted, in ms since the epoch. */
@@ -119,4 +120,12 @@ export const SAMPLE_LEDGERS: Readonly<Record<string, Ledger>> = {
   "rebooting (nothing upgraded)": at({ phase: "rebooting" }),
   "succeeded": at({ phase: "succeeded", reason: "NothingToDo" }),
   "failed": at({ phase: "failed", failure: APT_FAILURE }, { touched: true }),
+};
+
+/** The fallback of a device that needs none. */
+export const NO_FALLBACK: BootFallback = {
+  isActive: () => Promise.resolve(false),
+  risksOf: () => Promise.resolve([]),
+  activate: () => Promise.resolve({ active: false }),
+  release: () => Promise.resolve([]),
 };

@@ -112,6 +112,8 @@ function systemUpgradeLines(status: SystemUpgradeStatus): string[] {
     ...field("command", failedCommand && `${failedCommand.command}: ${ended}`),
     ...(failedCommand?.lastLines ?? []).map((line) => `  | ${line}`),
     ...field("packages", summary && packageCounts(summary)),
+    ...field("boots", summary?.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined),
+    ...field("boot risk", summary?.bootRisk),
     ...field("log", journalUnit && `journalctl -u ${journalUnit}`),
   ];
 }

@@ -23,9 +23,13 @@ export interface InstalledKernels {
   }[];
 }
 
+export function isKernelImage(name: string): boolean {
+  return IMAGE.test(name);
+}
+
 /** How many kernels a plan installs or upgrades. */
 export function kernelsIn({ installed, upgraded }: UpgradePlan): number {
-  return [...installed, ...upgraded].filter(({ name }) => IMAGE.test(name)).length;
+  return [...installed, ...upgraded].filter(({ name }) => isKernelImage(name)).length;
 }
 
 /** Parses the output of `kernelsCommand`: the running release, then one package per line. */
@@ -47,13 +51,15 @@ function compareVersions(one: string, other: string): number {
 
 /**
  * Packages of all but the running and the newest kernel. Grouped by version, since a Raspberry Pi has two per version.
+ * The newest for each Pi model stays even if it lags behind, because the card may move to that model.
  */
 export function oldKernels({ running, packages }: InstalledKernels): InstalledKernels["packages"] {
-  const images = packages.filter(({ name }) => IMAGE.test(name));
-  const newest = images.map(({ version }) => version).toSorted(compareVersions).at(-1);
+  const images = packages.filter(({ name }) => isKernelImage(name));
+  const byModel = Map.groupBy(images, ({ name }) => /-rpi-(.+)$/.exec(packageName(name))?.[1]);
+  const newest = [...byModel.values()].map((own) => own.map(({ version }) => version).toSorted(compareVersions).at(-1));
   const booted = images.find(({ name }) => packageName(name).endsWith(`-${running}`))?.version;
   return packages.filter(({ name, version }) =>
-    version !== newest && version !== booted && !packageName(name).endsWith(`-${running}`)
+    !newest.includes(version) && version !== booted && !packageName(name).endsWith(`-${running}`)
   );
 }
 

@@ -76,6 +76,13 @@ Deno.test("removableKernels() takes both kernels of a Raspberry Pi for one, also
   ]);
 });
 
+Deno.test("removableKernels() keeps the newest kernel of another Pi model, even if it is old and unused", () => {
+  const names = ["6.6.20+rpt-rpi-v8", "6.6.31+rpt-rpi-v8", "6.6.51+rpt-rpi-2712", "6.12.25+rpt-rpi-2712"]
+    .map((release) => `linux-image-${release}`);
+  const listing = names.map((name) => `ii ${name} 1:${/[0-9.]+/.exec(name)?.[0]}-1+rpt1`).join("\n");
+  assertEquals(removable("6.12.25+rpt-rpi-2712", listing, names), [names[0], names[2]]);
+});
+
 Deno.test("removableKernels() finishes a removal that was cut short, which apt no longer calls unused", () => {
   const cut = DEBIAN.replace("ii linux-image-6.1.0-25", "rH linux-image-6.1.0-25")
     .replace("ii linux-image-6.1.0-26", "pF linux-image-6.1.0-26").replace(

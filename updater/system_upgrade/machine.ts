@@ -5,6 +5,7 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
 import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
 import type { Clock } from "../../lib/deadline.ts";
@@ -12,7 +13,7 @@ import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import { kernelsIn } from "./kernel_packages.ts";
 import { type FailureReason, type Ledger, type LedgerStore, statusOfRun, upgradeFailure } from "./ledger.ts";
-import type { PackageManager, StepResult, UpgradeHost } from "./ports.ts";
+import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "./ports.ts";
 import { protectedRemovals } from "./protected_packages.ts";
 import { spaceProblem } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
@@ -20,6 +21,7 @@ import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgrad
 export interface StepContext {
   readonly packages: PackageManager;
   readonly host: UpgradeHost;
+  readonly fallback: BootFallback;
 }
 
 export interface SystemMachineOptions extends MachineOptions<Ledger> {
@@ -77,19 +79,19 @@ export async function executeStep(
   const { packages, host } = context;
   switch (effect.kind) {
     case "CheckHost":
-      return await checkHost(context, effect.attemptId, signal);
+      return await checkHost(context, effect.attemptId, signal).catch(diskFailure);
     case "ConfigurePending":
       return eventOf(await packages.configure(effect.attemptId, signal), { kind: "PendingConfigured" });
     case "RefreshIndex":
       return eventOf(await packages.refresh(signal), { kind: "IndexRefreshed" });
     case "SimulateUpgrade":
-      return await simulate(context, signal);
+      return await simulate(context, signal).catch(diskFailure);
     case "DownloadPackages":
-      return eventOf(await packages.download(signal), { kind: "PackagesDownloaded" });
+      return await download(context, signal).catch(diskFailure);
     case "UpgradePackages":
       return eventOf(await packages.upgrade(effect, signal), { kind: "PackagesUpgraded" });
     case "AuditPackages":
-      return await audit(context, signal);
+      return await audit(context, signal).catch(diskFailure);
     case "Reboot":
       // A successful reboot does not return.
       return eventOf(await host.reboot(signal), failed("RebootRefused", "the reboot did not start"));
@@ -100,7 +102,7 @@ export async function executeStep(
 }
 
 async function checkHost(
-  { packages, host }: StepContext,
+  { packages, host, fallback }: StepContext,
   attemptId: string,
   signal: AbortSignal,
 ): Promise<SystemEvent> {
@@ -108,13 +110,18 @@ async function checkHost(
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { readOnly, unfinished } = result.value;
   if (readOnly.length > 0) return failed("ReadOnlyFileSystem", `not writable: ${shortList(readOnly)}`);
-  // Old kernels may be what fills the boot partition, and the running one is known to boot.
-  await packages.removeOldKernels(attemptId, signal);
+  const isOnFallback = await fallback.isActive();
+  // Old kernels may be what fills the boot partition, and the running one is known to boot. But a fallback may need
+  // the modules of any of them.
+  if (!isOnFallback) await packages.removeOldKernels(attemptId, signal);
   const problem = spaceProblem(await host.spaces());
-  return problem === undefined ? { kind: "HostChecked", pending: unfinished.length > 0 } : failed("DiskFull", problem);
+  if (problem !== undefined) return failed("DiskFull", problem);
+  // Someone may have finished the packages by hand. The run must still go all the way, to release the fallback.
+  if (unfinished.length === 0 && !isOnFallback) return { kind: "HostChecked", pending: false };
+  return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
 
-async function simulate({ packages, host }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+async function simulate({ packages, host, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
   const result = await packages.simulate(signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { plan, archiveBytes, downloadBytes } = result.value;
@@ -132,10 +139,18 @@ async function simulate({ packages, host }: StepContext, signal: AbortSignal): P
     kept: group(plan.kept, Math.max(plan.keptCount, plan.kept.length)),
     downloadBytes,
     rebootDue: await host.isRebootDue(),
+    bootRisks: await fallback.risksOf(plan),
   };
 }
 
-async function audit({ packages }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+/** Any package may trigger a new initramfs, so every upgrade gets a fallback, whether or not it has a kernel. */
+async function download({ packages, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
+  const result = await packages.download(signal);
+  if (!result.ok) return { kind: "StepFailed", failure: result.failure };
+  return { kind: "PackagesDownloaded", fallback: await fallback.activate(signal) };
+}
+
+async function audit({ packages, fallback }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
   const result = await packages.inspect(signal, { waits: true });
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   await packages.tidy(signal);
@@ -143,7 +158,15 @@ async function audit({ packages }: StepContext, signal: AbortSignal): Promise<Sy
   if (unfinished.length > 0) {
     return failed("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
+  const damaged = await fallback.release(signal);
+  if (damaged.length > 0) return failed("AuditFailed", `boot files are incomplete: ${shortList(damaged)}`);
   return { kind: "PackagesAudited" };
+}
+
+/** A damaged boot partition must fail the run. If it ended the updater, each restart would run into it again. */
+function diskFailure(error: unknown): SystemEvent {
+  if (!isFleetError(error) || !error.code.startsWith("E_FS_") || error.retry === "fatal") throw error;
+  return failed(error.code === "E_FS_EINTR" ? "Interrupted" : "ReadOnlyFileSystem", error.message);
 }
 
 function eventOf(result: StepResult, success: SystemEvent): SystemEvent {

@@ -1,7 +1,9 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
+import { errnoError } from "../../lib/durable/file_system.ts";
+import { NO_FALLBACK } from "../../tests/fakes/ledger_samples.ts";
 import type { UpgradePlan } from "./apt/parse_output.ts";
 import { executeStep } from "./machine.ts";
-import type { PackageState } from "./ports.ts";
+import type { BootFallback, PackageState } from "./ports.ts";
 import type { SystemEffect, SystemEvent } from "./transitions.ts";
 
 const MIB = 1_024 * 1_024;
@@ -9,7 +11,8 @@ const ATTEMPT = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
 const PLAN: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };
 
 /** A device with a separate boot partition, on which an old kernel takes 40 MiB and the present one 8 and 32. */
-function device({ bootFree = 0, state = {}, plan = {} }: {
+function device({ bootFree = 0, state = {}, plan = {}, fallback = {} }: {
+  readonly fallback?: Partial<BootFallback>;
   readonly bootFree?: number;
   readonly state?: Partial<PackageState>;
   readonly plan?: Partial<UpgradePlan>;
@@ -24,7 +27,9 @@ function device({ bootFree = 0, state = {}, plan = {} }: {
       removals.push(attemptId);
       return Promise.resolve();
     },
-    ...{ refresh: never, download: never, configure: never, upgrade: never, tidy: never },
+    download: () => Promise.resolve({ ok: true, value: undefined } as const),
+    tidy: () => Promise.resolve(),
+    ...{ refresh: never, configure: never, upgrade: never },
   };
   const boot = { kernelBytes: 8 * MIB, initrdBytes: 32 * MIB };
   const host = {
@@ -38,7 +43,8 @@ function device({ bootFree = 0, state = {}, plan = {} }: {
     isRebootDue: () => Promise.resolve(false),
     reboot: never,
   };
-  const run = (effect: SystemEffect) => executeStep({ packages, host }, effect, new AbortController().signal);
+  const run = (effect: SystemEffect) =>
+    executeStep({ packages, host, fallback: { ...NO_FALLBACK, ...fallback } }, effect, new AbortController().signal);
   return { removals, run };
 }
 
@@ -51,7 +57,7 @@ Deno.test("CheckHost lets old kernels go before it asks for room, and touches no
   const full = device({});
   assertEquals([reasonOf(await full.run(check)), full.removals], ["HostChecked", [ATTEMPT]]);
   const pending = await device({ state: { unfinished: ["lab-app"] } }).run(check);
-  assertEquals(pending, { kind: "HostChecked", pending: true });
+  assertEquals(pending, { kind: "HostChecked", pending: true, fallback: { active: false } });
   const readOnly = device({ state: { readOnly: ["/boot (not mounted)"] } });
   assertEquals([reasonOf(await readOnly.run(check)), readOnly.removals], ["ReadOnlyFileSystem", []]);
 });
@@ -71,4 +77,24 @@ Deno.test("RemoveOldKernels ends, whatever became of them", async () => {
   const { removals, run } = device({});
   assertEquals(await run({ kind: "RemoveOldKernels", attemptId: ATTEMPT }), { kind: "OldKernelsRemoved" });
   assertEquals(removals, [ATTEMPT]);
+});
+
+Deno.test("a failing boot partition fails the run at any step, and does not end the updater", async () => {
+  for (const [errno, reason] of [["EIO", "ReadOnlyFileSystem"], ["EINTR", "Interrupted"]] as const) {
+    const fail = () => Promise.reject(errnoError(errno, "read /boot/firmware"));
+    const { run } = device({
+      bootFree: 64,
+      fallback: { isActive: fail, risksOf: fail, activate: fail, release: fail },
+    });
+    for (const kind of ["CheckHost", "SimulateUpgrade", "DownloadPackages", "AuditPackages"] as const) {
+      assertEquals(reasonOf(await run({ kind, attemptId: ATTEMPT })), reason, kind);
+    }
+  }
+});
+
+Deno.test("a device does not reboot into incomplete boot files", async () => {
+  const { run } = device({ fallback: { release: () => Promise.resolve(["/boot/firmware/kernel8.img"]) } });
+  const event = await run({ kind: "AuditPackages" });
+  assertEquals(reasonOf(event), "AuditFailed");
+  assertStringIncludes(JSON.stringify(event), "boot files are incomplete: /boot/firmware/kernel8.img");
 });

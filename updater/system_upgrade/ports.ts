@@ -1,5 +1,5 @@
 /**
- * The ports of a system upgrade: the package manager and the host.
+ * The ports of a system upgrade: the package manager, the host and the boot fallback.
  *
  * @module
  */
@@ -68,4 +68,26 @@ export interface UpgradeHost {
   isRebootDue(): Promise<boolean>;
   /** Reboots. Returns only if the reboot is refused for too long or does not finish in time. Idempotent. */
   reboot(signal: AbortSignal): Promise<StepResult>;
+}
+
+export interface FallbackState {
+  readonly active: boolean;
+  /** Why there is no fallback, on a device that needs one. */
+  readonly risk?: string;
+}
+
+/**
+ * Keeps the present kernel bootable while packages overwrite the boot files in place. It does nothing on other devices.
+ *
+ * Every call can be interrupted and repeated. It rejects with `E_FS_*` if the boot partition fails, and with
+ * `E_FS_EINTR` if a shutdown stops it.
+ */
+export interface BootFallback {
+  isActive(): Promise<boolean>;
+  /** What this upgrade overwrites that no fallback covers. */
+  risksOf(plan: UpgradePlan): Promise<readonly string[]>;
+  /** Makes every boot from now on use a copy of the present boot files. An active fallback stays as it is. */
+  activate(signal: AbortSignal): Promise<FallbackState>;
+  /** Goes back to the packages' own boot files, unless some are damaged. Returns those. */
+  release(signal: AbortSignal): Promise<readonly string[]>;
 }

@@ -69,7 +69,7 @@ export function bootFilesOf(
 }
 
 /** Space for the new kernels plus one initrd, because a regenerated initrd is written next to the old one. */
-function bootBytesFor({ kernelBytes, initrdBytes }: BootFiles, kernels: number): number {
+export function bootBytesFor({ kernelBytes, initrdBytes }: BootFiles, kernels: number): number {
   return Math.ceil((kernels * (kernelBytes + initrdBytes) + initrdBytes) * (100 + BOOT_FILES_GROWTH_PERCENT) / 100);
 }
 

@@ -28,6 +28,7 @@ import { unitCommand } from "./apt/unit_command.ts";
 import { isUpgrading, LedgerStore, statusOfRun } from "./ledger.ts";
 import { LinuxHost } from "./linux_host.ts";
 import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
+import { PiBootFallback } from "./raspberry_pi/boot_fallback.ts";
 import type { BootFacts } from "./transitions.ts";
 
 export type SystemUpgradeAnswer =
@@ -214,9 +215,11 @@ export async function aptContext(
   for (const program of PROGRAMS) if (await options.fs.stat(program) === null) return null;
   const tool = systemTool(options.clock);
   const command = unitCommand({ clock: options.clock, tool });
+  const host = new LinuxHost({ ...options, tool, command, deviceOf });
   return {
     packages: new AptPackageManager({ ...options, tool, command }),
-    host: new LinuxHost({ ...options, tool, command, deviceOf }),
+    host,
+    fallback: new PiBootFallback({ fs: options.fs, log: options.log, command, host }),
   };
 }
 

@@ -27,6 +27,7 @@ import {
   type UpgradeFailure,
   upgradeFailure,
 } from "./ledger.ts";
+import type { FallbackState } from "./ports.ts";
 
 export type SystemEvent =
   | {
@@ -36,8 +37,8 @@ export type SystemEvent =
     readonly bootId: string;
     readonly kernel: string;
   }
-  /** The host is fit for an upgrade. `pending`: packages are unpacked but not configured. */
-  | { readonly kind: "HostChecked"; readonly pending: boolean }
+  /** The host is fit for an upgrade. `pending`: an earlier one left packages unconfigured, or its fallback active. */
+  | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
   | { readonly kind: "IndexRefreshed" }
   /** What the upgrade would do. It removes no protected package. */
@@ -50,10 +51,11 @@ export type SystemEvent =
     readonly downloadBytes: number;
     /** Whether the system asks for a reboot, whatever this upgrade does. */
     readonly rebootDue: boolean;
+    readonly bootRisks?: readonly string[];
   }
-  | { readonly kind: "PackagesDownloaded" }
+  | { readonly kind: "PackagesDownloaded"; readonly fallback?: FallbackState }
   | { readonly kind: "PackagesUpgraded" }
-  /** No package is left half installed. */
+  /** No package is left half installed, and the boot fallback is released. */
   | { readonly kind: "PackagesAudited" }
   | { readonly kind: "OldKernelsRemoved" }
   | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure };
@@ -65,6 +67,7 @@ export type SystemEffect =
   | { readonly kind: "ConfigurePending"; readonly attemptId: string }
   | { readonly kind: "RefreshIndex" }
   | { readonly kind: "SimulateUpgrade" }
+  /** Fetch the archives, then activate the boot fallback. */
   | { readonly kind: "DownloadPackages" }
   | { readonly kind: "UpgradePackages"; readonly attemptId: string; readonly mayRemove: boolean }
   | { readonly kind: "AuditPackages" }
@@ -91,8 +94,10 @@ type State = Rows<LedgerWithRun, SystemEvent, RunMove>;
 
 const CHECKING: State = {
   // Packages count as touched as soon as their scripts may run.
-  HostChecked: (_, { pending }) =>
-    pending ? { phase: "checking", step: "configuring", touched: true } : { phase: "refreshing" },
+  HostChecked: ({ run }, { pending, fallback }) =>
+    pending
+      ? { phase: "checking", step: "configuring", touched: true, summary: withFallback(run.summary, fallback) }
+      : { phase: "refreshing" },
   StepFailed: fail,
 };
 
@@ -108,11 +113,15 @@ const REFRESHING: State = {
 };
 
 const SIMULATING: State = {
-  UpgradeSimulated: ({ run, rebootOwedBootId }, { upgraded, installed, removed, kept, downloadBytes, rebootDue }) => {
+  UpgradeSimulated: ({ run, rebootOwedBootId }, event) => {
+    const { upgraded, installed, removed, kept, downloadBytes, rebootDue, bootRisks = [] } = event;
     const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
     const plan = { summary, mayRemove: removed.count > 0 };
     // apt's counts leave out packages that an earlier run left unconfigured.
-    if (changesPackages(summary) || run.touched) return { ...plan, phase: "downloading" };
+    if (changesPackages(summary) || run.touched) {
+      // This replaces an earlier reason for having no fallback: the next step tries again.
+      return { ...plan, phase: "downloading", summary: withRisks(summary, bootRisks) };
+    }
     if (rebootDue || rebootOwedBootId === run.bootId) return { ...plan, phase: "rebooting" };
     return { ...plan, phase: "succeeded", reason: "NothingToDo" };
   },
@@ -120,7 +129,11 @@ const SIMULATING: State = {
 };
 
 const DOWNLOADING: State = {
-  PackagesDownloaded: () => ({ phase: "upgrading", touched: true }),
+  PackagesDownloaded: ({ run }, { fallback }) => ({
+    phase: "upgrading",
+    touched: true,
+    summary: withFallback(run.summary, fallback),
+  }),
   StepFailed: fail,
 };
 
@@ -131,7 +144,7 @@ const UPGRADING: State = {
 
 const AUDITING: State = {
   // The next boot counts as a success only if it finds this record.
-  PackagesAudited: () => ({ phase: "rebooting" }),
+  PackagesAudited: ({ run }) => ({ phase: "rebooting", summary: withFallback(run.summary, { active: false }) }),
   StepFailed: fail,
 };
 
@@ -204,6 +217,15 @@ function enter(record: Ledger): SystemOutcome {
 
 function fail(_: Ledger, { failure }: { readonly failure: UpgradeFailure }): RunMove {
   return { phase: "failed", failure };
+}
+
+function withFallback(summary: SystemUpgradeSummary, fallback?: FallbackState): SystemUpgradeSummary {
+  const risks = [fallback?.risk, summary.bootRisk].filter((risk) => risk !== undefined);
+  return withRisks(defined({ ...summary, bootFallback: fallback?.active ? true : undefined }), risks);
+}
+
+function withRisks(summary: SystemUpgradeSummary, risks: readonly string[]): SystemUpgradeSummary {
+  return defined({ ...summary, bootRisk: risks.length === 0 ? undefined : bounded(risks.join("; ")) });
 }
 
 function changesPackages({ upgraded, installed, removed }: SystemUpgradeSummary): boolean {

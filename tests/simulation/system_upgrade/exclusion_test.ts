@@ -6,7 +6,7 @@ import { Mutex } from "../../../updater/machine/mutex.ts";
 import { EMPTY_LEDGER, type Ledger } from "../../../updater/system_upgrade/ledger.ts";
 import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { FIRST_BOOT, LEDGER_START_MS, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
+import { FIRST_BOOT, LEDGER_START_MS, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 
 function never(): Promise<never> {
@@ -27,6 +27,7 @@ function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean
       removeOldKernels: never,
       tidy: never,
     },
+    fallback: NO_FALLBACK,
     host: { spaces: never, isRebootDue: never, reboot: never },
   };
   const clock = { nowMs: () => LEDGER_START_MS };

@@ -27,6 +27,7 @@ import { FakeClock } from "../../fakes/fake_clock.ts";
 import {
   accepted,
   LEDGER_START_MS,
+  NO_FALLBACK,
   runUid,
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
@@ -148,7 +149,11 @@ async function simulatedUpgrade(packages: readonly { readonly name: string }[]):
   };
   const host = { spaces: () => Promise.resolve([]), isRebootDue: () => Promise.resolve(false), reboot: never };
   const { signal } = new AbortController();
-  const event = await executeStep({ packages: manager, host }, { kind: "SimulateUpgrade" }, signal);
+  const event = await executeStep(
+    { fallback: NO_FALLBACK, packages: manager, host },
+    { kind: "SimulateUpgrade" },
+    signal,
+  );
   assert(event.kind === "UpgradeSimulated");
   return event.upgraded;
 }

@@ -16,6 +16,7 @@ import {
   FIRST_BOOT,
   LEDGER_START_MS,
   NEXT_BOOT,
+  NO_FALLBACK,
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
 } from "../../fakes/ledger_samples.ts";
@@ -57,7 +58,7 @@ async function opened(paths: ReturnType<typeof managedPaths>, parts: Partial<Par
     lock: new Mutex(),
     agentSide: () => ({ active: false, quarantined: false }),
     onFatal: () => {},
-    context: { packages: PACKAGES, host: HOST },
+    context: { packages: PACKAGES, fallback: NO_FALLBACK, host: HOST },
     boot: FIRST_BOOT,
     ...parts,
   });

@@ -9,7 +9,7 @@ import { type ManagedPaths, managedPaths } from "../../../contracts/managed_path
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
-import type { PackageManager, StepResult, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
+import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
 import {
   openSystemUpgrades,
   type SystemUpgradeAnswer,
@@ -31,6 +31,8 @@ export interface MachineScenario {
   readonly pending?: boolean;
   /** Whether those cannot be configured before their upgrade, as one of two that need the same version of one another. */
   readonly stuck?: boolean;
+  /** Whether an earlier run left its boot fallback active. */
+  readonly onFallback?: boolean;
   readonly nothingToDo?: boolean;
   /** Whether the upgrade fails, with packages half done. */
   readonly breaks?: boolean;
@@ -53,12 +55,15 @@ export interface Machine {
   oldKernels: number;
   /** Whether one was removed between the first change of packages and the next boot. */
   removedTooEarly: boolean;
+  onFallback: boolean;
+  /** Whether the boot files were ever in use while packages could have left them half written. */
+  exposed: boolean;
 }
 
 /** A machine before its upgrade. */
-export function newMachine({ pending = false }: MachineScenario): Machine {
+export function newMachine({ pending = false, onFallback = false }: MachineScenario): Machine {
   const unfinished = pending;
-  const kernels = { oldKernels: 1, removedTooEarly: false };
+  const kernels = { oldKernels: 1, removedTooEarly: false, onFallback, exposed: false };
   return { boot: 1, changes: new Map(), upgraded: false, unfinished, upgradesBegun: 0, goingDown: false, ...kernels };
 }
 
@@ -92,6 +97,7 @@ function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): Pa
     await gate(kind, "before");
     if (!machine.changes.has(kind)) {
       machine.changes.set(kind, "running");
+      machine.exposed ||= !machine.onFallback;
       if (kind === "upgrade") machine.upgradesBegun++;
     }
     await gate(kind, "after");
@@ -126,11 +132,26 @@ function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): Pa
       }),
     removeOldKernels: async () => {
       await gate("kernels", "before");
-      machine.removedTooEarly ||= machine.changes.size > 0;
+      machine.removedTooEarly ||= machine.changes.size > 0 || machine.onFallback;
       machine.oldKernels = 0;
       await gate("kernels", "after");
     },
     tidy: () => Promise.resolve(),
+  };
+}
+
+function fallbackOf(machine: Machine, gate: Gate): BootFallback {
+  const set = async (active: boolean) => {
+    await gate("fallback", "before");
+    machine.onFallback = active;
+    machine.exposed ||= !active && bootAgain(machine).unfinished;
+    await gate("fallback", "after");
+  };
+  return {
+    isActive: () => Promise.resolve(machine.onFallback),
+    risksOf: () => Promise.resolve([]),
+    activate: () => set(true).then(() => ({ active: true })),
+    release: () => set(false).then(() => []),
   };
 }
 
@@ -183,7 +204,7 @@ export function liveOnMachine(life: MachineLife, killed: Promise<void> = new Pro
       lock: new Mutex(),
       agentSide: () => ({ active: false, quarantined: false }),
       onFatal: (error) => ended.resolve({ kind: "fatal", error }),
-      context: { packages: packagesOf(machine, scenario, gate), host },
+      context: { packages: packagesOf(machine, scenario, gate), host, fallback: fallbackOf(machine, gate) },
       boot: { bootId: `boot-${machine.boot}`, kernel: KERNEL },
     });
     opened.proceed();
@@ -220,6 +241,7 @@ export const MACHINE_SCENARIOS: readonly MachineScenario[] = [
   },
   { name: "nothing to do", nothingToDo: true, ends: "succeeded NothingToDo" },
   { name: "nothing but pending packages", nothingToDo: true, pending: true, ends: "succeeded Rebooted" },
+  { name: "nothing but an active fallback", nothingToDo: true, onFallback: true, ends: "succeeded Rebooted" },
   { name: "an upgrade that breaks", breaks: true, ends: "failed UpgradeFailed" },
   { name: "a reboot that is refused", rebootRefused: true, ends: "failed RebootRefused" },
 ];

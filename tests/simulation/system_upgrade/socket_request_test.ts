@@ -11,7 +11,7 @@ import { Mutex } from "../../../updater/machine/mutex.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { FIRST_BOOT, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
+import { FIRST_BOOT, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
 import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
 import { waitUntil } from "../../nats/wait_until.ts";
@@ -70,6 +70,7 @@ async function withUpdater(
         removeOldKernels: () => Promise.resolve(),
         tidy: () => Promise.resolve(),
       },
+      fallback: NO_FALLBACK,
       host: {
         spaces: () => Promise.resolve([]),
         isRebootDue: () => Promise.resolve(false),

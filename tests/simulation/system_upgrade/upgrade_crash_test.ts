@@ -47,6 +47,7 @@ async function assertLegal(
   const { record } = await LedgerStore.open(disk, PATHS);
   assert(machine.upgradesBegun <= 1, `${what}: the upgrade was begun ${machine.upgradesBegun} times`);
   assert(!machine.removedTooEarly, `${what}: an old kernel went before the new one had booted`);
+  assert(!machine.exposed, `${what}: the boot files had no fallback while packages changed`);
   if (record.run === null) {
     assertEquals(machine.upgradesBegun, 0, `${what}: packages were changed without a record of it`);
     return "none";
@@ -55,6 +56,7 @@ async function assertLegal(
   assert(isTerminalSystemPhase(phase), `${what}: rests in ${phase}`);
   if (phase === "succeeded") {
     assert(!machine.unfinished, `${what}: succeeded with packages half done`);
+    assert(!machine.onFallback && !summary.bootFallback, `${what}: succeeded on the fallback`);
     if (reason === "Upgraded") assert(machine.upgraded, `${what}: succeeded without an upgrade`);
     if (reason !== "NothingToDo") assert(summary.bootIdAfter !== summary.bootIdBefore, `${what}: no other boot`);
   }
@@ -167,7 +169,7 @@ Deno.test("kills, cuts and repeated requests in any order: never twice, and neve
 function fault(errno: "EIO" | "ENOSPC", index: number, forEver: boolean): { readonly gate: Gate; hit(): boolean } {
   let passed = 0;
   let hit = false;
-  const steps = new Set(["configure", "upgrade", "reboot", "kernels"]);
+  const steps = new Set(["configure", "upgrade", "reboot", "kernels", "fallback"]);
   const gate: Gate = (operation, side) => {
     if (side === "after" || steps.has(operation)) return Promise.resolve();
     const position = passed++;

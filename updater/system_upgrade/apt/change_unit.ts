@@ -50,6 +50,8 @@ export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly los
  * timeout(1) exits with 137 whoever sent KILL. The clock identifies its own kill, and the kernel's `oom_kill` counter
  * identifies the OOM killer, which may have hit only a child. Without per-unit memory accounting, as on a Raspberry Pi,
  * the machine-wide counter is used.
+ *
+ * Debian's hook leaves a Raspberry Pi's `config.txt` unsynced, even when it only removes a kernel.
  */
 const SCRIPT = `
 state=$1; limit=$2; grace=$3; shift 3
@@ -65,6 +67,7 @@ timeout --kill-after="$grace" "$limit" "$@" </dev/null
 code=$?; why=
 if [ "$code" -eq 137 ] && [ "$(now)" -ge "$end" ]; then why=late
 elif [ "$code" -ne 0 ] && [ "$(kills)" != "$before" ]; then why=memory; fi
+if mountpoint -q /boot/firmware; then sync -f /boot/firmware; fi
 printf '%-63s\\n' "$code $why" 1<>"$state"
 sync "$state"`;
 

@@ -1,0 +1,209 @@
+/**
+ * The {@link BootFallback} adapter for a Raspberry Pi: a copy of the boot files in a folder that `os_prefix` selects.
+ * `config.txt` names that folder only while the copy is complete and on the disk (docs/decisions/0036).
+ *
+ * The updater's sandbox cannot write to the boot partition, so each write is a small script in a transient unit.
+ *
+ * @module
+ */
+import { FleetError } from "../../../contracts/errors.ts";
+import { BOOT_CONFIG_FILES_MAX, BOOT_CONFIG_MAX_BYTES, BOOT_COPY_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import type { FileSystem } from "../../../lib/durable/file_system.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { UpgradePlan } from "../apt/parse_output.ts";
+import type { UnitCommand } from "../apt/unit_command.ts";
+import type { BootFallback, FallbackState, UpgradeHost } from "../ports.ts";
+import { bootBytesFor, type Space } from "../space_rule.ts";
+import { type BootLayout, bootLayout, type KnownLayout, remainingRisks } from "./boot_layout.ts";
+import {
+  blockRemoval,
+  type Edit,
+  FALLBACK_FOLDER,
+  fallbackBlock,
+  findBlock,
+  parseSettings,
+  type Setting,
+  valuesOf,
+} from "./config_txt.ts";
+
+export interface PiBootFallbackOptions {
+  readonly fs: FileSystem;
+  readonly log: Logger;
+  readonly command: UnitCommand;
+  readonly host: Pick<UpgradeHost, "spaces">;
+  /** Prefix of every path. Default none */
+  readonly root?: string;
+}
+
+const PARTITION = "/boot/firmware";
+const FOLDER = `${PARTITION}/${FALLBACK_FOLDER}`;
+const CONFIG = `${PARTITION}/config.txt`;
+/** Debian's hook appends this file to each `config.txt` that it writes. */
+const DEBIAN_CONFIG = "/etc/default/raspi-firmware-custom";
+const COMPATIBLE = "/sys/firmware/devicetree/base/compatible";
+
+/** Each runs in the boot partition, which is synced afterwards. */
+const SCRIPTS = {
+  "copy the boot files":
+    `mkdir ${FALLBACK_FOLDER}; cp -R -- "$@" ${FALLBACK_FOLDER} || { rm -rf ${FALLBACK_FOLDER}; exit 1; }`,
+  "remove the copy of the boot files": `rm -rf ${FALLBACK_FOLDER}`,
+  "edit the boot configuration": `
+if [ $# -eq 3 ]; then printf %s "$3" | dd of="$1" seek="$2" oflag=seek_bytes conv=notrunc status=none
+else truncate --size="$2" "$1"; fi
+case $1 in *${DEBIAN_CONFIG}) [ -s "$1" ] || rm "$1"; sync -f "$(dirname "$1")" ;; esac`,
+  // Debian's hook does not sync, so dpkg may count a copy as done that a power cut then lost: it is made again.
+  // Other files may come from a site's own hooks, so only those that are clearly cut short are printed.
+  "check the boot files": `
+for name; do
+  case $name in vmlinuz-* | initrd.img-*)
+    if [ -f "../$name" ]; then cmp -s "../$name" "$name" || cp "../$name" "$name"; continue; fi ;;
+  esac
+  if [ ! -f "$name" ] || cmp -s "$name" "${FALLBACK_FOLDER}/$name"; then continue; fi
+  size=$(stat -c %s "$name")
+  for source in ../vmlinuz-* ../initrd.img-*; do
+    if cmp -s -n "$size" "$name" "$source" && ! cmp -s "$name" "$source"; then echo "$name"; break; fi
+  done
+done`,
+} as const;
+
+export class PiBootFallback implements BootFallback {
+  readonly #options: PiBootFallbackOptions;
+  readonly #root: string;
+
+  constructor(options: PiBootFallbackOptions) {
+    this.#options = options;
+    this.#root = options.root ?? "";
+  }
+
+  async isActive(): Promise<boolean> {
+    return await this.#block() !== undefined;
+  }
+
+  async risksOf(plan: UpgradePlan): Promise<string[]> {
+    const layout = await this.#layout();
+    return layout === null ? [] : remainingRisks(layout, plan, (await this.#read(COMPATIBLE)).includes("bcm2712"));
+  }
+
+  async activate(signal: AbortSignal): Promise<FallbackState> {
+    const layout = await this.#layout();
+    if (layout === null) return { active: false };
+    // The files at the top may be half written by now, so an earlier copy is never replaced.
+    let block = await this.#exists(FOLDER) ? await this.#block() : undefined;
+    if (block === undefined) {
+      await this.#remove(signal);
+      if (layout.kind === "unknown") return this.#without(layout.why);
+      const problem = await this.#spaceProblem(layout);
+      if (problem !== undefined) return this.#without(problem);
+      await this.#run("copy the boot files", layout.files, signal);
+      block = fallbackBlock(layout.lines);
+    }
+    for (const path of layout.kind === "debian" ? [DEBIAN_CONFIG, CONFIG] : [CONFIG]) {
+      const text = await this.#read(path);
+      if (findBlock(text) === undefined) await this.#edit(path, { offset: text.length, text: block }, signal);
+    }
+    this.#options.log.info("booting from the fallback until the upgrade succeeds", { folder: FOLDER });
+    return { active: true };
+  }
+
+  async release(signal: AbortSignal): Promise<string[]> {
+    const layout = await this.isActive() ? await this.#layout() : null;
+    if (layout !== null && layout.kind !== "unknown") {
+      const damaged = await this.#run("check the boot files", layout.files, signal);
+      if (damaged.length > 0) return damaged.map((name) => `${PARTITION}/${name}`);
+    }
+    await this.#remove(signal);
+    return [];
+  }
+
+  #without(why: string): FallbackState {
+    this.#options.log.warn("upgrading without a boot fallback", { problem: why });
+    return { active: false, risk: `no fallback: ${why}` };
+  }
+
+  async #remove(signal: AbortSignal): Promise<void> {
+    for (const path of [DEBIAN_CONFIG, CONFIG]) {
+      const edit = blockRemoval(await this.#read(path));
+      if (edit !== undefined) await this.#edit(path, edit, signal);
+    }
+    if (await this.#exists(FOLDER)) await this.#run("remove the copy of the boot files", [], signal);
+  }
+
+  async #block(): Promise<string | undefined> {
+    return findBlock(await this.#read(CONFIG)) ?? findBlock(await this.#read(DEBIAN_CONFIG));
+  }
+
+  /** Null on any other machine than a Raspberry Pi. */
+  async #layout(): Promise<BootLayout | null> {
+    const installed = await this.#list("/boot");
+    // Some PCs have the firmware package too, but no partition for it.
+    if (await this.#exists(CONFIG) && await this.#partition() !== undefined) {
+      return bootLayout({ settings: await this.#settings(), names: await this.#list(PARTITION), installed });
+    }
+    const isOld = installed.includes("config.txt") && installed.some((name) => /^start.*\.elf$/.test(name));
+    return isOld ? { kind: "unknown", why: "the boot partition is /boot, as before Raspberry Pi OS 12" } : null;
+  }
+
+  async #settings(): Promise<Setting[]> {
+    let settings: Setting[] = [];
+    const files = new Set(["config.txt"]);
+    for (const file of files) {
+      const own = parseSettings(await this.#read(`${PARTITION}/${file}`));
+      for (const name of valuesOf(own, "include")) if (files.size < BOOT_CONFIG_FILES_MAX) files.add(name);
+      settings = settings.concat(own);
+    }
+    return settings;
+  }
+
+  async #partition(): Promise<Space | undefined> {
+    const spaces = await this.#options.host.spaces();
+    const parent = spaces.find(({ path }) => path === "/boot");
+    return spaces.find(({ path, device }) => path === PARTITION && device !== parent?.device);
+  }
+
+  /** The copy must leave the space that this run, or the one that finishes it, needs for new kernels. */
+  async #spaceProblem({ files, kernels }: KnownLayout): Promise<string | undefined> {
+    const { boot, freeBytes = 0 } = await this.#partition() ?? {};
+    const neededBytes = await this.#sizeOf(PARTITION, files) + (boot === undefined ? 0 : bootBytesFor(boot, kernels));
+    return freeBytes < neededBytes ? `${PARTITION} has ${freeBytes} bytes free and needs ${neededBytes}` : undefined;
+  }
+
+  async #sizeOf(folder: string, names: readonly string[]): Promise<number> {
+    let bytes = 0;
+    for (const path of names.map((name) => `${folder}/${name}`)) {
+      const info = await this.#options.fs.stat(this.#root + path);
+      bytes += info?.kind === "directory" ? await this.#sizeOf(path, await this.#list(path)) : info?.sizeBytes ?? 0;
+    }
+    return bytes;
+  }
+
+  async #edit(path: string, { offset, text }: Edit, signal: AbortSignal): Promise<void> {
+    const args = [this.#root + path, `${offset}`, ...(text === undefined ? [] : [text])];
+    await this.#run("edit the boot configuration", args, signal);
+  }
+
+  /** Returns the lines that a script printed. */
+  async #run(what: keyof typeof SCRIPTS, args: readonly string[], signal: AbortSignal): Promise<string[]> {
+    // systemd counts a unit that a shutdown has stopped as a success, so the script confirms that it got to its end.
+    const script = `set -e; cd "$1"; shift\n${SCRIPTS[what]}\nsync -f .; echo done`;
+    const words = ["sh", "-c", script, what, this.#root + PARTITION, ...args] as const;
+    const run = await this.#options.command(words, BOOT_COPY_TIMEOUT_MS, signal);
+    const lines = run.stdout.trimEnd().split("\n");
+    if (run.succeeded && lines.pop() === "done") return lines;
+    const hasFailed = run.timedOut === true || (run.exitCode ?? 0) !== 0;
+    const why = run.timedOut === true ? `not done after ${BOOT_COPY_TIMEOUT_MS} ms` : run.lines.at(-1) ?? "stopped";
+    throw new FleetError(`Cannot ${what} in ${PARTITION}: ${why}`, { code: hasFailed ? "E_FS_EIO" : "E_FS_EINTR" });
+  }
+
+  async #read(path: string): Promise<string> {
+    const bytes = await this.#options.fs.readFile(this.#root + path, BOOT_CONFIG_MAX_BYTES);
+    return bytes === null ? "" : new TextDecoder("latin1").decode(bytes);
+  }
+
+  #list(path: string): Promise<string[]> {
+    return this.#options.fs.list(this.#root + path);
+  }
+
+  async #exists(path: string): Promise<boolean> {
+    return await this.#options.fs.stat(this.#root + path) !== null;
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * What a Raspberry Pi needs to boot its present kernel, and what a copy of those files cannot protect. Pure.
+ *
+ * @module
+ */
+import type { UpgradePlan } from "../apt/parse_output.ts";
+import { isKernelImage } from "../kernel_packages.ts";
+import { type Setting, valuesOf } from "./config_txt.ts";
+
+export interface BootPartition {
+  /** Of `config.txt` and the files that it includes. */
+  readonly settings: readonly Setting[];
+  /** Names at the top of the partition. */
+  readonly names: readonly string[];
+  /** Names in `/boot`, where packages install kernels. */
+  readonly installed: readonly string[];
+}
+
+export interface KnownLayout {
+  /** Raspberry Pi OS has fixed file names. Debian has versioned ones, and regenerates `config.txt`. */
+  readonly kind: "raspberry-pi-os" | "debian";
+  /** The files and folders that `os_prefix` applies to. */
+  readonly files: readonly string[];
+  readonly kernels: number;
+  /** Lines that keep `config.txt` on the present kernel. */
+  readonly lines: readonly string[];
+}
+
+export type BootLayout = KnownLayout | { readonly kind: "unknown"; readonly why: string };
+
+const FILE_SETTINGS = ["kernel", "initramfs", "ramfsfile", "cmdline", "device_tree", "armstub"] as const;
+/** Files that the boot loader looks for by itself. */
+const DEFAULT_FILES = /^(?:kernel.*\.img|initramfs.*|armstub.*\.bin|.*\.dtb|cmdline\.txt|overlays)$/i;
+const PLAIN_NAME = /^\w[\w.+~-]*$/;
+/** These carry `start*.elf` and `bootcode.bin`, which `os_prefix` does not apply to. */
+const FIRMWARE_PACKAGES: readonly string[] = ["raspi-firmware", "raspberrypi-bootloader"];
+
+export function bootLayout(partition: BootPartition): BootLayout {
+  const { settings, names, installed } = partition;
+  const own = ownScheme(partition);
+  if (own !== undefined) return { kind: "unknown", why: `the device chooses its boot files with ${own}` };
+  // A value is a list of files, and for `initramfs` an address after it.
+  const named = valuesOf(settings, ...FILE_SETTINGS).flatMap((value) => value.replace(/\s.*/, "").split(","));
+  const odd = named.find((name) => !PLAIN_NAME.test(name));
+  if (odd !== undefined) return { kind: "unknown", why: `config.txt names ${odd}, which is not a plain file name` };
+  // FAT ignores case.
+  const wanted = new Set(named.map((name) => name.toLowerCase()));
+  const files = names.filter((name) =>
+    wanted.has(name.toLowerCase()) || PLAIN_NAME.test(name) && DEFAULT_FILES.test(name)
+  ).toSorted();
+  const kernels = files.filter((name) => /^kernel.*\.img$/i.test(name)).length;
+  if (kernels > 0 && installed.some((name) => /^vmlinuz-.*-rpi-/.test(name))) {
+    return { kind: "raspberry-pi-os", files, kernels, lines: [] };
+  }
+  const [kernel = "", ...others] = valuesOf(settings, "kernel");
+  const initramfs = valuesOf(settings, "initramfs").map((value) => `initramfs ${value}`);
+  if (kernel.startsWith("vmlinuz-") && installed.includes(kernel) && others.length === 0 && initramfs.length <= 1) {
+    return { kind: "debian", files, kernels: 1, lines: [`kernel=${kernel}`, ...initramfs] };
+  }
+  return { kind: "unknown", why: "the boot partition has neither Raspberry Pi OS's layout nor Debian's" };
+}
+
+/** A way of choosing boot files that the fallback would override, or be overridden by. */
+function ownScheme({ settings, names }: BootPartition): string | undefined {
+  const isSet = (name: string) => valuesOf(settings, name).some((value) => value !== "0");
+  const has = (file: string) => names.some((name) => name.toLowerCase() === file);
+  if (isSet("upstream_kernel") && has("upstream")) return "upstream_kernel";
+  return ["os_prefix", "overlay_prefix", "boot_ramdisk"].find(isSet) ?? ["autoboot.txt", "boot.img"].find(has);
+}
+
+/** Why a power cut during this upgrade could stop the device from booting even with a fallback. */
+export function remainingRisks(layout: BootLayout, { upgraded }: UpgradePlan, isPi5: boolean): string[] {
+  // A Pi 5 has its firmware in EEPROM.
+  const firmware = upgraded.find(({ name }) => !isPi5 && FIRMWARE_PACKAGES.includes(name));
+  const kernel = upgraded.find(({ name }) => isKernelImage(name));
+  return [
+    ...(firmware === undefined ? [] : [`${firmware.name} overwrites the GPU firmware in place`]),
+    ...(kernel === undefined ? [] : [`${kernel.name} replaces the modules of an installed kernel`]),
+    ...(layout.kind === "debian" ? ["Debian's kernel hook rewrites config.txt in place"] : []),
+  ];
+}
