@@ -135,6 +135,17 @@ export class AptLab implements AsyncDisposable {
     );
   }
 
+  /** Waits until the device has gone down for the reboot of a run, and fails as soon as that run does. */
+  async goesDown(attempt: SystemUpgradeAttempt): Promise<void> {
+    const { device, kind } = this.lab;
+    const isDown = async () => {
+      const { phase, reason, error } = await this.status(attempt) ?? {};
+      assert(phase !== "failed", `the run failed with ${reason}: ${error}`);
+      return !device.isOn;
+    };
+    await waitUntil("the device to go down", isDown, 120_000 * kind.patience, kind.lookIntervalMs);
+  }
+
   /** Switches the device on again once it has gone down for its reboot. */
   async reboots(): Promise<void> {
     await waitUntil("the device to go down", () => !this.lab.device.isOn, 120_000 * this.lab.kind.patience);
@@ -169,7 +180,8 @@ export class AptLab implements AsyncDisposable {
 
   /** A whole run that upgrades and reboots. */
   async upgrades(attempt: SystemUpgradeAttempt): Promise<SystemUpgradeStatus> {
-    await this.reboots();
+    await this.goesDown(attempt);
+    await this.lab.device.boot();
     const status = await this.ended(attempt, "succeeded Upgraded");
     const { bootIdBefore, bootIdAfter } = status.summary ?? {};
     assert(bootIdAfter !== undefined && bootIdBefore !== bootIdAfter, "the same boot");

@@ -13,7 +13,8 @@ import { POWER_CUTS } from "../lab/scenarios/power_cuts.ts";
 import { SYSTEM_UPGRADES } from "../lab/scenarios/system_upgrades.ts";
 import { UPGRADES } from "../lab/scenarios/upgrades.ts";
 import { withApt } from "../lab/system_upgrade_lab.ts";
-import { BOOT_SCENARIOS } from "./raspberry_pi/scenarios.ts";
+import { FAULT_SCENARIOS } from "./raspberry_pi/faults.ts";
+import { KERNEL_SCENARIOS } from "./raspberry_pi/kernel_upgrades.ts";
 
 /*
  * The product's own bounds of the agent's start and stop; for the rest more than an emulated processor needs on a busy
@@ -64,7 +65,7 @@ function onMachines({ options: { updaterBounds: _fast, ...options } = {}, ...sce
   return { ...scenario, options: { ...BOUNDS, ...options } };
 }
 
-const PI_SCENARIOS: readonly Scenario[] = [...BOOT_SCENARIOS];
+const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARIOS];
 
 /** Every scenario of the virtual devices. */
 export const VM_SCENARIOS: readonly Scenario[] = [

@@ -3,7 +3,11 @@
  *
  * @module
  */
+import { assertInstanceOf } from "@std/assert";
 import type { DeviceKind } from "../../lab/device.ts";
+import type { LabFleet } from "../../lab/lab_fleet.ts";
+import { assertSound } from "../../lab/scenario.ts";
+import { waitUntil } from "../../nats/wait_until.ts";
 import { copyDisk, MACHINES, VmDevice } from "../vm_device.ts";
 import type { VmBoot } from "../vm_hardware.ts";
 import { loadSystem, type Model, MODELS } from "./boot_loader.ts";
@@ -45,3 +49,21 @@ export const RASPBERRY_PIS: DeviceKind = {
   ...MACHINES,
   create: async (options) => new RaspberryPi(options, await copyDisk(options.system)),
 };
+
+export function piOf({ device }: LabFleet): RaspberryPi {
+  assertInstanceOf(device, RaspberryPi);
+  return device;
+}
+
+/** Reboots a device that has agent 1.0.0, and checks that it is sound again. */
+export async function reboot(lab: LabFleet): Promise<void> {
+  await lab.device.shutDown("reboot");
+  await lab.device.boot();
+  await assertSound(lab, "1.0.0");
+}
+
+/** Waits until a script succeeds on the device. */
+export async function eventually({ device, kind }: LabFleet, script: string): Promise<void> {
+  const succeeds = async () => (await device.exec(["sh", "-c", script])).code === 0;
+  await waitUntil(script, succeeds, 30_000 * kind.patience, kind.lookIntervalMs);
+}
