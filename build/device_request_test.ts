@@ -35,3 +35,14 @@ Deno.test("parseDeviceArgs() says what is wrong", () => {
   assertEquals([last.seed, last.cuts], [4_294_967_295, 100_000]);
   assert(typeof problem("--odd") === "string");
 });
+
+Deno.test("parseDeviceArgs() refuses a scenario that none of the chosen systems runs", () => {
+  const terms = { ...TERMS, scenarios: [{ name: "new-only", title: "", system: "debian-13" }] } as const;
+  assertEquals(
+    parseDeviceArgs(["--system", "debian-12", "new-only"], terms),
+    'scenario "new-only" needs --system debian-13',
+  );
+  for (const args of [["new-only"], ["--system", "debian-12"]]) {
+    assert(typeof parseDeviceArgs(args, terms) !== "string");
+  }
+});

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { sourcesFor } from "./lab_image.ts";
+import { sourcesFor, withFirmware } from "./lab_image.ts";
 
 Deno.test("sourcesFor() names another suite and leaves mirrors and keys alone", () => {
   const own = "URIs: http://mirror/bookworms\nSuites: bookworm bookworm-updates\nSigned-By: /k/bookworm.gpg\n";
@@ -7,4 +7,10 @@ Deno.test("sourcesFor() names another suite and leaves mirrors and keys alone", 
     sourcesFor(own, "bookworm", "trixie"),
     "URIs: http://mirror/bookworms\nSuites: trixie trixie-updates\nSigned-By: /k/bookworm.gpg\n",
   );
+});
+
+Deno.test("withFirmware() adds its component once, in both formats", () => {
+  for (const line of ["Components: main", "deb http://mirror trixie main"]) {
+    assertEquals(withFirmware(withFirmware(`${line} contrib\n`)), `${line} non-free-firmware contrib\n`);
+  }
 });
