@@ -15,6 +15,7 @@ import { UPGRADES } from "../lab/scenarios/upgrades.ts";
 import { withApt } from "../lab/system_upgrade_lab.ts";
 import { FAULT_SCENARIOS } from "./raspberry_pi/faults.ts";
 import { KERNEL_SCENARIOS } from "./raspberry_pi/kernel_upgrades.ts";
+import { PAGE_SIZE_SCENARIOS } from "./raspberry_pi/page_size.ts";
 
 /*
  * The product's own bounds of the agent's start and stop; for the rest more than an emulated processor needs on a busy
@@ -65,7 +66,7 @@ function onMachines({ options: { updaterBounds: _fast, ...options } = {}, ...sce
   return { ...scenario, options: { ...BOUNDS, ...options } };
 }
 
-const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARIOS];
+const PI_SCENARIOS: readonly Scenario[] = [...KERNEL_SCENARIOS, ...FAULT_SCENARIOS, ...PAGE_SIZE_SCENARIOS];
 
 /** Every scenario of the virtual devices. */
 export const VM_SCENARIOS: readonly Scenario[] = [
