@@ -128,10 +128,12 @@ export class VmDevice extends Device {
       stderr: "piped",
     }).spawn();
     this.#keeper = child;
-    const output = Promise.all([
-      child.stdout.pipeTo(log.writable, { preventClose: true }),
-      child.stderr.pipeTo(new WritableStream({ write: (chunk) => void log.writeSync(chunk) })),
-    ]).catch(() => {}).finally(() => log.close());
+    // `log.writable` would buffer the last lines, which say why a machine did not boot.
+    const output = Promise.all(
+      [child.stdout, child.stderr].map((stream) =>
+        stream.pipeTo(new WritableStream({ write: (chunk) => void log.writeSync(chunk) }))
+      ),
+    ).catch(() => {}).finally(() => log.close());
     this.#ended = Promise.all([child.status, output]).then(() => {
       this.#keeper = null;
     });

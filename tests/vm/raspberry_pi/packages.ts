@@ -21,14 +21,14 @@ function kernelPackage(release: string, version: string, flavour: DebianFlavour)
   const { folder } = vmImage("raspberry-pi");
   const file = [...Deno.readDirSync(folder)].find(({ name }) => name.endsWith(`-${flavour}`))?.name ?? flavour;
   const original = file.replace("vmlinuz-", "");
-  const image = Buffer.from(Deno.readFileSync(`${folder}/${file}`));
+  const image = Buffer.from(Deno.readFileSync(`${folder}/${file}`)).toString("latin1");
   const field = (text: string) => text.padEnd(UTS_FIELD_BYTES, "\0");
-  image.write(field(release), image.indexOf(field("(none)") + field(original)) + UTS_FIELD_BYTES);
+  const renamed = image.replaceAll(field("(none)") + field(original), field("(none)") + field(release));
   const hooks = (script: string) => `linux-run-hooks image ${script} ${release} /boot/vmlinuz-${release} -- "$@"`;
   return {
     name: `linux-image-${release}`,
     version,
-    files: { [`boot/vmlinuz-${release}`]: gzipSync(image, { level: 1 }) },
+    files: { [`boot/vmlinuz-${release}`]: gzipSync(Buffer.from(renamed, "latin1"), { level: 1 }) },
     postinst: `ln -sfn ${original} /usr/lib/modules/${release}
 ln -sfn linux-image-${original} /usr/lib/linux-image-${release}\n${hooks("postinst")}`,
     postrm: `rm -f /usr/lib/modules/${release} /usr/lib/linux-image-${release}\n${hooks("postrm")}`,
