@@ -78,6 +78,8 @@ export const REBOOT_UNDER_WAY_MS = 15 * MINUTE_MS;
 
 /** Maximum size of `config.txt` or a file that it includes, in bytes: one that explains every option has 50 KiB. */
 export const BOOT_CONFIG_MAX_BYTES = 256 * KIB;
+/** Maximum size of a `config.txt` that gets more lines, in bytes: some boot loaders are reported to stop at 16 KiB. */
+export const BOOT_CONFIG_APPEND_MAX_BYTES = 15 * KIB;
 /** Maximum number of boot configuration files that are read: distributions include two or three. */
 export const BOOT_CONFIG_FILES_MAX = 64;
 /** Timeout for copying or checking the boot files, in ms: 200 MiB on a card that writes 200 KiB/s. */

@@ -189,7 +189,7 @@ export type SystemUpgradeSummary = {
   readonly kernelAfter?: string;
   readonly bootIdBefore?: string;
   readonly bootIdAfter?: string;
-  /** True while the device boots a copy of its earlier kernel, which it does until an upgrade succeeds. */
+  /** True while the device boots a copy of its earlier kernel, because the new one may be incomplete. */
   readonly bootFallback?: boolean;
   /** Why a power cut during this upgrade could leave the device unable to boot. */
   readonly bootRisk?: string;

@@ -172,3 +172,13 @@ Deno.test("describe device reports unreadable system upgrades", async () => {
   fleet.lose(BUCKETS.systemUpgradeStatus);
   assert(/Status: +unavailable: .*no such bucket/.test(section(await describe(fleet))));
 });
+
+Deno.test("describe device says that a device boots its fallback, and what the fallback did not cover", async () => {
+  const fleet = await oneDevice();
+  await upgrade(fleet, 1, "upgrade-may", "failed", { ...MAY, summary: { bootFallback: true, bootRisk: "firmware" } });
+  const text = section(await describe(fleet));
+  assertEquals(text.match(/Boot.*/g)?.map((line) => line.replace(/: +/, ": ")), [
+    "Boots: a copy of the earlier kernel, until an upgrade succeeds",
+    "Boot risk: firmware",
+  ]);
+});

@@ -94,7 +94,7 @@ async function fleetAfterRun(): Promise<{ fleet: MemoryFleet; uid: string }> {
     summary: { upgraded: names(41), removed: names(0), kept: names(2), bootIdBefore: "a", bootIdAfter: "b" },
   });
   await say("device-2", "failed", 5_400_000, { reason: "DiskFull", error: "/boot has 12 MiB free, 64 MiB are needed" });
-  await say("device-3", "upgrading", 900_000);
+  await say("device-3", "upgrading", 900_000, { summary: { bootRisk: "no fallback" } });
   await fleet.reportAt(BUCKETS.systemUpgradeIntent, systemUpgradeKey("device-3", uid), {}, 7_000_000);
   await fleet.report(BUCKETS.deviceHeartbeat, "device-1", sampleHeartbeat("device-1"), 12_000);
   return { fleet, uid };

@@ -127,5 +127,5 @@ export const NO_FALLBACK: BootFallback = {
   isActive: () => Promise.resolve(false),
   risksOf: () => Promise.resolve([]),
   activate: () => Promise.resolve({ active: false }),
-  release: () => Promise.resolve([]),
+  release: () => Promise.resolve(),
 };

@@ -15,10 +15,10 @@ const IDLE: UpdaterState = {
   transaction: null,
 };
 
-function rendered(name: string): string {
+function rendered(name: string, changes = {}): string {
   const run = SAMPLE_LEDGERS[name]?.run;
   if (run === undefined || run === null) throw new RangeError(name);
-  return renderState({ ...IDLE, systemUpgrade: statusOfRun(run) });
+  return renderState({ ...IDLE, systemUpgrade: statusOfRun({ ...run, ...changes }) });
 }
 
 Deno.test("renderState() shows a person how the last system upgrade went, and where to read on", () => {
@@ -34,6 +34,10 @@ Deno.test("renderState() shows a person how the last system upgrade went, and wh
   ]);
   assertStringIncludes(rendered("upgrading"), "packages   2 upgraded");
   assertStringIncludes(rendered("succeeded"), "(NothingToDo)");
+  assertStringIncludes(
+    rendered("failed", { summary: { bootFallback: true, bootRisk: "firmware" } }),
+    "boots      a copy of the earlier kernel, until an upgrade succeeds\nboot risk  firmware",
+  );
 });
 
 Deno.test("renderState() says what root does about a ledger that cannot be trusted", () => {

@@ -27,6 +27,11 @@ export function isKernelImage(name: string): boolean {
   return IMAGE.test(name);
 }
 
+/** Whether an unfinished package may have left a kernel without its initramfs. `dpkg` stands for an unknown one. */
+export function affectsBoot(name: string): boolean {
+  return /^(?:linux-(?:image|binary|base|modules)-.*|initramfs-tools.*|dracut.*|raspi-firmware|dpkg)$/.test(name);
+}
+
 /** How many kernels a plan installs or upgrades. */
 export function kernelsIn({ installed, upgraded }: UpgradePlan): number {
   return [...installed, ...upgraded].filter(({ name }) => isKernelImage(name)).length;

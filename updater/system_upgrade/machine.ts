@@ -5,13 +5,13 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { isFleetError } from "../../contracts/errors.ts";
+import { type FleetError, isFleetError } from "../../contracts/errors.ts";
 import { PACKAGES_NAMED_MAX } from "../../contracts/limits.ts";
 import { type PackageGroup, packageName } from "../../contracts/system_upgrade.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
-import { kernelsIn } from "./kernel_packages.ts";
+import { affectsBoot, kernelsIn } from "./kernel_packages.ts";
 import { type FailureReason, type Ledger, type LedgerStore, statusOfRun, upgradeFailure } from "./ledger.ts";
 import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "./ports.ts";
 import { protectedRemovals } from "./protected_packages.ts";
@@ -76,6 +76,29 @@ export async function executeStep(
   effect: SystemEffect,
   signal: AbortSignal,
 ): Promise<SystemEvent> {
+  const event = await runEffect(context, effect, signal);
+  // The run goes on after packages have failed to configure.
+  if (event.kind !== "StepFailed" || effect.kind === "ConfigurePending") return event;
+  // A device that is shutting down may still be running dpkg, and has no time left for the card.
+  if (event.failure.reason === "Interrupted") return event;
+  try {
+    return { ...event, fallback: { active: await keepsFallback(context, signal) } };
+  } catch (error) {
+    if (!isDiskError(error)) throw error;
+    return event;
+  }
+}
+
+/** Releases the fallback of a failed run if the kernels are complete, so that one broken package cannot hold them back. */
+async function keepsFallback({ packages, fallback }: StepContext, signal: AbortSignal): Promise<boolean> {
+  if (!await fallback.isActive()) return false;
+  const state = await packages.inspect(signal);
+  if (!state.ok || state.value.readOnly.length > 0 || state.value.unfinished.some(affectsBoot)) return true;
+  await fallback.release(signal);
+  return false;
+}
+
+async function runEffect(context: StepContext, effect: SystemEffect, signal: AbortSignal): Promise<SystemEvent> {
   const { packages, host } = context;
   switch (effect.kind) {
     case "CheckHost":
@@ -158,14 +181,17 @@ async function audit({ packages, fallback }: StepContext, signal: AbortSignal): 
   if (unfinished.length > 0) {
     return failed("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
-  const damaged = await fallback.release(signal);
-  if (damaged.length > 0) return failed("AuditFailed", `boot files are incomplete: ${shortList(damaged)}`);
+  await fallback.release(signal);
   return { kind: "PackagesAudited" };
+}
+
+function isDiskError(error: unknown): error is FleetError {
+  return isFleetError(error) && error.code.startsWith("E_FS_") && error.retry !== "fatal";
 }
 
 /** A damaged boot partition must fail the run. If it ended the updater, each restart would run into it again. */
 function diskFailure(error: unknown): SystemEvent {
-  if (!isFleetError(error) || !error.code.startsWith("E_FS_") || error.retry === "fatal") throw error;
+  if (!isDiskError(error)) throw error;
   return failed(error.code === "E_FS_EINTR" ? "Interrupted" : "ReadOnlyFileSystem", error.message);
 }
 

@@ -92,9 +92,22 @@ Deno.test("a failing boot partition fails the run at any step, and does not end 
   }
 });
 
-Deno.test("a device does not reboot into incomplete boot files", async () => {
-  const { run } = device({ fallback: { release: () => Promise.resolve(["/boot/firmware/kernel8.img"]) } });
-  const event = await run({ kind: "AuditPackages" });
-  assertEquals(reasonOf(event), "AuditFailed");
-  assertStringIncludes(JSON.stringify(event), "boot files are incomplete: /boot/firmware/kernel8.img");
+Deno.test("a failed run keeps its fallback only if a kernel may be incomplete", async () => {
+  const cases = { "lab-app": false, "linux-image-6.12.25+rpt-rpi-v8": true, "initramfs-tools": true, "dpkg": true };
+  for (const [name, keeps] of Object.entries(cases)) {
+    for (const kind of ["CheckHost", "AuditPackages"] as const) {
+      let active = true;
+      const fallback = {
+        isActive: () => Promise.resolve(active),
+        release: () => Promise.resolve(void (active = false)),
+      };
+      const { run, removals } = device({ state: { unfinished: [name] }, fallback });
+      const event = await run({ kind, attemptId: ATTEMPT });
+      assertEquals(
+        [event.kind === "StepFailed" && event.fallback, active, removals],
+        [{ active: keeps }, keeps, []],
+        name,
+      );
+    }
+  }
 });

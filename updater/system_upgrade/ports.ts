@@ -88,6 +88,6 @@ export interface BootFallback {
   risksOf(plan: UpgradePlan): Promise<readonly string[]>;
   /** Makes every boot from now on use a copy of the present boot files. An active fallback stays as it is. */
   activate(signal: AbortSignal): Promise<FallbackState>;
-  /** Goes back to the packages' own boot files, unless some are damaged. Returns those. */
-  release(signal: AbortSignal): Promise<readonly string[]>;
+  /** Goes back to the packages' own boot files, after completing any that were left half written. */
+  release(signal: AbortSignal): Promise<void>;
 }

@@ -58,7 +58,7 @@ export type SystemEvent =
   /** No package is left half installed, and the boot fallback is released. */
   | { readonly kind: "PackagesAudited" }
   | { readonly kind: "OldKernelsRemoved" }
-  | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure };
+  | { readonly kind: "StepFailed"; readonly failure: UpgradeFailure; readonly fallback?: FallbackState };
 
 export type SystemEffect =
   /** Check for writable file systems and unfinished packages, remove old kernels, then check free space. */
@@ -215,13 +215,14 @@ function enter(record: Ledger): SystemOutcome {
   return record.run === null ? { record } : { record, effect: stateOf(record.run).effect };
 }
 
-function fail(_: Ledger, { failure }: { readonly failure: UpgradeFailure }): RunMove {
-  return { phase: "failed", failure };
+function fail({ run }: LedgerWithRun, { failure, fallback }: Extract<SystemEvent, { kind: "StepFailed" }>): RunMove {
+  return { phase: "failed", failure, summary: withFallback(run.summary, fallback) };
 }
 
 function withFallback(summary: SystemUpgradeSummary, fallback?: FallbackState): SystemUpgradeSummary {
-  const risks = [fallback?.risk, summary.bootRisk].filter((risk) => risk !== undefined);
-  return withRisks(defined({ ...summary, bootFallback: fallback?.active ? true : undefined }), risks);
+  if (fallback === undefined) return summary;
+  const risks = [fallback.risk, summary.bootRisk].filter((risk) => risk !== undefined);
+  return withRisks(defined({ ...summary, bootFallback: fallback.active ? true : undefined }), risks);
 }
 
 function withRisks(summary: SystemUpgradeSummary, risks: readonly string[]): SystemUpgradeSummary {

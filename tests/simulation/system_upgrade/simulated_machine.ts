@@ -108,7 +108,7 @@ function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): Pa
   };
   return {
     inspect: () =>
-      Promise.resolve({ ok: true, value: { readOnly: [], unfinished: machine.unfinished ? ["lab-app"] : [] } }),
+      Promise.resolve({ ok: true, value: { readOnly: [], unfinished: machine.unfinished ? ["initramfs-tools"] : [] } }),
     refresh: () => Promise.resolve(FINE),
     simulate: () => {
       const upgraded = scenario.nothingToDo === true || machine.upgraded
@@ -151,7 +151,7 @@ function fallbackOf(machine: Machine, gate: Gate): BootFallback {
     isActive: () => Promise.resolve(machine.onFallback),
     risksOf: () => Promise.resolve([]),
     activate: () => set(true).then(() => ({ active: true })),
-    release: () => set(false).then(() => []),
+    release: () => set(false),
   };
 }
 

@@ -4,6 +4,7 @@ import { isUpgrading, type Ledger, ledgerDecoder, statusOfRun } from "../../../u
 import {
   recoverRun,
   type SystemEffect,
+  type SystemEvent,
   type SystemOutcome,
   upgradeTransition,
 } from "../../../updater/system_upgrade/transitions.ts";
@@ -114,4 +115,24 @@ Deno.test("success needs the record and another boot, or nothing that asks for o
     assertEquals(run?.phase, ledger.run?.phase === "rebooting" ? "succeeded" : "failed", state);
     assertEquals(run?.summary.bootIdAfter, NEXT_BOOT.bootId, state);
   }
+});
+
+Deno.test("the summary has each boot risk once before packages change, and says while the fallback is active", () => {
+  const simulated = LEDGER_EVENTS.UpgradeSimulated;
+  let ledger = SAMPLE_LEDGERS.checking;
+  assert(simulated?.kind === "UpgradeSimulated");
+  const after = (...events: SystemEvent[]) => {
+    assert(ledger !== undefined);
+    for (const event of events) ledger = upgradeTransition(ledger, { ...event, atMs: LATER_MS }).record;
+    const { run } = ledgerDecoder(ledger, "");
+    return [run?.phase, run?.summary.bootFallback, run?.summary.bootRisk];
+  };
+  const fallback = { active: false, risk: "no space" };
+  assertEquals(after({ kind: "HostChecked", pending: true, fallback }), ["checking", undefined, "no space"]);
+  after({ kind: "PendingConfigured" }, { kind: "IndexRefreshed" }, { ...simulated, bootRisks: ["firmware"] });
+  const downloading = ledger;
+  assertEquals(after({ kind: "PackagesDownloaded", fallback }), ["upgrading", undefined, "no space; firmware"]);
+  ledger = downloading;
+  assertEquals(after({ kind: "PackagesDownloaded", fallback: { active: true } }), ["upgrading", true, "firmware"]);
+  assertEquals(after({ kind: "PackagesUpgraded" }, { kind: "PackagesAudited" }), ["rebooting", undefined, "firmware"]);
 });

@@ -35,7 +35,9 @@ export async function loadSystem(read: ReadCard, model: Model): Promise<LoadedSy
       const kernelPath = prefix + name;
       const kernel = await read(kernelPath);
       if (kernel === null) continue;
-      const automatic = settings.auto_initramfs === "1" ? name.replace(/^kernel(.*)\.img$/, "initramfs$1") : undefined;
+      // Firmware from before December 2025 applies the prefix twice here. The Pi 5 has that firmware, the Pi 4 a newer one.
+      const derived = (model === "pi5" ? prefix : "") + name.replace(/^kernel(.*)\.img$/, "initramfs$1");
+      const automatic = settings.auto_initramfs === "1" ? derived : undefined;
       const initramfs = settings.initramfs ?? automatic;
       return {
         kernelPath,

@@ -44,25 +44,30 @@ const COMPATIBLE = "/sys/firmware/devicetree/base/compatible";
 
 /** Each runs in the boot partition, which is synced afterwards. */
 const SCRIPTS = {
-  "copy the boot files":
-    `mkdir ${FALLBACK_FOLDER}; cp -R -- "$@" ${FALLBACK_FOLDER} || { rm -rf ${FALLBACK_FOLDER}; exit 1; }`,
+  "copy the boot files": `
+folder=$1; shift
+mkdir "$folder" && cp -R -- "$@" "$folder" || { rm -rf ${FALLBACK_FOLDER}; exit 1; }`,
   "remove the copy of the boot files": `rm -rf ${FALLBACK_FOLDER}`,
   "edit the boot configuration": `
 if [ $# -eq 3 ]; then printf %s "$3" | dd of="$1" seek="$2" oflag=seek_bytes conv=notrunc status=none
 else truncate --size="$2" "$1"; fi
 case $1 in *${DEBIAN_CONFIG}) [ -s "$1" ] || rm "$1"; sync -f "$(dirname "$1")" ;; esac`,
-  // Debian's hook does not sync, so dpkg may count a copy as done that a power cut then lost: it is made again.
-  // Other files may come from a site's own hooks, so only those that are clearly cut short are printed.
-  "check the boot files": `
-for name; do
-  case $name in vmlinuz-* | initrd.img-*)
-    if [ -f "../$name" ]; then cmp -s "../$name" "$name" || cp "../$name" "$name"; continue; fi ;;
-  esac
-  if [ ! -f "$name" ] || cmp -s "$name" "${FALLBACK_FOLDER}/$name"; then continue; fi
-  size=$(stat -c %s "$name")
-  for source in ../vmlinuz-* ../initrd.img-*; do
-    if cmp -s -n "$size" "$name" "$source" && ! cmp -s "$name" "$source"; then echo "$name"; break; fi
-  done
+  // dpkg may count a copy as done that never reached the card, since Debian's hook does not sync. But a file may also
+  // come from a site's own hook, so it is replaced only if it is its source with parts missing or zeroed. Debian's
+  // versioned names leave less doubt.
+  "repair the boot files": `
+torn() {
+  if [ ! -f "$2" ] || cmp -s "$1" "$2"; then return 1; fi
+  if [ -e "$1" ] && [ "$(stat -c %s "$1")" -gt "$(stat -c %s "$2")" ]; then return 1; fi
+  case $1 in vmlinuz-* | initrd.img-*) return 0 ;; esac
+  if [ -e "$1" ]; then cmp -l "$1" "$2" 2>/dev/null | awk '$2 != 0 { exit 1 }'; else [ -e "${FALLBACK_FOLDER}/$1" ]; fi
+}
+while [ $# -gt 0 ]; do
+  if torn "$1" "$2"; then cp "$2" "$1"; echo "$1"; fi
+  shift 2
+done
+for name in cmdline.txt *.dtb; do
+  if [ ! -s "$name" ] && [ -s "${FALLBACK_FOLDER}/$name" ]; then cp "${FALLBACK_FOLDER}/$name" .; echo "$name"; fi
 done`,
 } as const;
 
@@ -89,30 +94,36 @@ export class PiBootFallback implements BootFallback {
     if (layout === null) return { active: false };
     // The files at the top may be half written by now, so an earlier copy is never replaced.
     let block = await this.#exists(FOLDER) ? await this.#block() : undefined;
-    if (block === undefined) {
+    if (!block?.includes("os_prefix=")) {
       await this.#remove(signal);
       if (layout.kind === "unknown") return this.#without(layout.why);
       const problem = await this.#spaceProblem(layout);
       if (problem !== undefined) return this.#without(problem);
-      await this.#run("copy the boot files", layout.files, signal);
+      await this.#repair(layout, signal);
+      await this.#run("copy the boot files", [FALLBACK_FOLDER, ...layout.files], signal);
+      if (layout.doubled.length > 0) {
+        await this.#run("copy the boot files", [`${FALLBACK_FOLDER}/${FALLBACK_FOLDER}`, ...layout.doubled], signal);
+      }
       block = fallbackBlock(layout.lines);
     }
     for (const path of layout.kind === "debian" ? [DEBIAN_CONFIG, CONFIG] : [CONFIG]) {
       const text = await this.#read(path);
       if (findBlock(text) === undefined) await this.#edit(path, { offset: text.length, text: block }, signal);
     }
-    this.#options.log.info("booting from the fallback until the upgrade succeeds", { folder: FOLDER });
+    this.#options.log.info("booting from the fallback while packages change", { folder: FOLDER });
     return { active: true };
   }
 
-  async release(signal: AbortSignal): Promise<string[]> {
+  async release(signal: AbortSignal): Promise<void> {
     const layout = await this.isActive() ? await this.#layout() : null;
-    if (layout !== null && layout.kind !== "unknown") {
-      const damaged = await this.#run("check the boot files", layout.files, signal);
-      if (damaged.length > 0) return damaged.map((name) => `${PARTITION}/${name}`);
-    }
+    if (layout !== null && layout.kind !== "unknown") await this.#repair(layout, signal);
     await this.#remove(signal);
-    return [];
+  }
+
+  async #repair({ sources }: KnownLayout, signal: AbortSignal): Promise<void> {
+    const pairs = sources.flatMap(([name, path]) => [name, this.#root + path]);
+    const files = await this.#run("repair the boot files", pairs, signal);
+    if (files.length > 0) this.#options.log.warn("incomplete boot files copied again", { files });
   }
 
   #without(why: string): FallbackState {
@@ -137,7 +148,14 @@ export class PiBootFallback implements BootFallback {
     const installed = await this.#list("/boot");
     // Some PCs have the firmware package too, but no partition for it.
     if (await this.#exists(CONFIG) && await this.#partition() !== undefined) {
-      return bootLayout({ settings: await this.#settings(), names: await this.#list(PARTITION), installed });
+      const config = await this.#read(CONFIG);
+      const configBytes = config.length - (findBlock(config)?.length ?? 0);
+      return bootLayout({
+        settings: await this.#settings(),
+        configBytes,
+        names: await this.#list(PARTITION),
+        installed,
+      });
     }
     const isOld = installed.includes("config.txt") && installed.some((name) => /^start.*\.elf$/.test(name));
     return isOld ? { kind: "unknown", why: "the boot partition is /boot, as before Raspberry Pi OS 12" } : null;
@@ -161,9 +179,10 @@ export class PiBootFallback implements BootFallback {
   }
 
   /** The copy must leave the space that this run, or the one that finishes it, needs for new kernels. */
-  async #spaceProblem({ files, kernels }: KnownLayout): Promise<string | undefined> {
+  async #spaceProblem({ files, doubled, kernels }: KnownLayout): Promise<string | undefined> {
     const { boot, freeBytes = 0 } = await this.#partition() ?? {};
-    const neededBytes = await this.#sizeOf(PARTITION, files) + (boot === undefined ? 0 : bootBytesFor(boot, kernels));
+    const neededBytes = await this.#sizeOf(PARTITION, [...files, ...doubled]) +
+      (boot === undefined ? 0 : bootBytesFor(boot, kernels));
     return freeBytes < neededBytes ? `${PARTITION} has ${freeBytes} bytes free and needs ${neededBytes}` : undefined;
   }
 

@@ -82,17 +82,15 @@ function device(files: Record<string, string>, { freeBytes = 1e6, partition = 2 
   };
 }
 
-Deno.test("Raspberry Pi OS boots the first copy on either model until its new files are whole", async () => {
+Deno.test("Raspberry Pi OS boots the first copy on either model until the release, which completes torn files", async () => {
   using pi = device(PI_OS);
   assertEquals(await pi.fallback.activate(signal), { active: true });
   assertEquals(await pi.read(`${CARD}/fleet-fallback/overlays/README`), "overlays");
   pi.write({ [`${CARD}/kernel_2712.img`]: kernel("new k"), [`${CARD}/initramfs8`]: "" });
   await pi.fallback.activate(signal);
-  assertEquals(await pi.fallback.release(signal), [`/${CARD}/initramfs8`, `/${CARD}/kernel_2712.img`]);
   assertEquals([await pi.boots(), await pi.boots("pi4")], [OLD, OLD.with(0, "old v8")]);
 
-  pi.write({ [`${CARD}/kernel_2712.img`]: kernel("new kernel"), [`${CARD}/initramfs8`]: "made by a site's hook" });
-  assertEquals(await pi.fallback.release(signal), []);
+  await pi.fallback.release(signal);
   assertEquals([await pi.fallback.isActive(), await pi.boots()], [false, OLD.with(0, "new kernel")]);
 });
 
@@ -106,12 +104,51 @@ Deno.test("Debian's fallback outlives a regenerated config.txt, and a copy lost 
     [CONFIG]: `kernel=vmlinuz-2\ninitramfs initrd.img-2\n${await pi.read(CUSTOM)}\n`,
   });
   assertEquals(await pi.boots(), OLD);
-  assertEquals(await pi.fallback.release(signal), []);
+  await pi.fallback.release(signal);
   assertEquals([await pi.boots(), await pi.read(CUSTOM)], [["new", "new initramfs", "root=here"], "gpu_mem=64\n"]);
 });
 
+Deno.test("the release repairs files that are missing, short or zeroed, and keeps a site's own", async () => {
+  const tree = "bcm2712-rpi-5-b.dtb";
+  const piOs = { ...PI_OS, "boot/vmlinuz-10+rpt-rpi-2712": "", "boot/initrd.img-10+rpt-rpi-2712": "whole" };
+  const debian = { ...DEBIAN, [`usr/lib/linux-image-1/broadcom/${tree}`]: "whole" };
+  const cases = [
+    [piOs, "initramfs_2712", null, "whole"],
+    [piOs, "initramfs_2712", "wh\0\0\0", "whole"],
+    [piOs, "initramfs_2712", "own", "own"],
+    [piOs, "initramfs_2712", "whole and more", "whole and more"],
+    [piOs, tree, "", "tree"],
+    [debian, tree, "who", "whole"],
+    [debian, "vmlinuz-1", null, kernel("old")],
+    [debian, "cmdline.txt", "", "root=here\n"],
+  ] as const;
+  for (const [files, name, found, expected] of cases) {
+    using pi = device(files);
+    await pi.fallback.activate(signal);
+    if (found === null) await Deno.remove(`${pi.root}/${CARD}/${name}`);
+    else pi.write({ [`${CARD}/${name}`]: found });
+    await pi.fallback.release(signal);
+    assertEquals(await pi.read(`${CARD}/${name}`), expected, `${name}: ${found}`);
+  }
+});
+
+Deno.test("a kernel that an earlier apt left torn is completed before it is copied", async () => {
+  using pi = device({ ...PI_OS, [`${CARD}/kernel_2712.img`]: kernel("new k") });
+  await pi.fallback.activate(signal);
+  assertEquals(await pi.boots(), OLD.with(0, "new kernel"));
+});
+
+Deno.test("Debian does not stay on its old kernel when someone deletes only the os_prefix line", async () => {
+  using pi = device(DEBIAN);
+  await pi.fallback.activate(signal);
+  for (const path of [CONFIG, CUSTOM]) pi.write({ [path]: (await pi.read(path)).replace(/os_prefix.*\n/, "") });
+  assert(await pi.fallback.isActive());
+  await pi.fallback.release(signal);
+  assertEquals([await pi.read(CONFIG), await pi.read(CUSTOM)], [DEBIAN[CONFIG], ""]);
+});
+
 Deno.test("a shutdown before any write leaves a card that boots, and the next run leaves no trace", async () => {
-  for (const [files, scripts] of [[PI_OS, 5], [DEBIAN, 7]] as const) {
+  for (const [files, scripts] of [[PI_OS, 7], [DEBIAN, 8]] as const) {
     for (let point = 0; point < scripts; point++) {
       using pi = device(files);
       const snapshot = () => Promise.all([pi.list(CARD), pi.list("etc/default"), pi.read(CONFIG)]);
@@ -132,7 +169,16 @@ Deno.test("a shutdown before any write leaves a card that boots, and the next ru
 });
 
 Deno.test("config.txt comes back byte for byte, however it was saved", async () => {
-  for (const config of ["", "a=1", "a=1\n\n", "\ufeff# Küche €\r\na=1\r\n", "#os_prefix=fleet-fallback/\n"]) {
+  for (
+    const config of [
+      "",
+      "#".repeat(15_360),
+      "a=1",
+      "a=1\n\n",
+      "\ufeff# Küche €\r\na=1\r\n",
+      "#os_prefix=fleet-fallback/\n",
+    ]
+  ) {
     using pi = device({ ...PI_OS, [CONFIG]: config });
     assertEquals([await pi.fallback.isActive(), await pi.fallback.activate(signal)], [false, { active: true }]);
     await pi.fallback.release(signal);
@@ -158,12 +204,13 @@ Deno.test("the copy has the files that an included file names, and is made again
   await pi.fallback.activate(signal);
   const copied = await pi.list(`${CARD}/fleet-fallback`);
   const left = (await pi.list(CARD)).filter((name) => !copied.includes(name));
-  assertEquals(left, ["config.txt", "fleet-fallback", "site.txt", "start4.elf"]);
+  assertEquals(left, ["config.txt", "site.txt", "start4.elf"]);
 });
 
 Deno.test("a card that cannot have a fallback is left alone, and the risk names the cause", async () => {
   const cases: [Record<string, string>, RegExp][] = [
     [{ ...PI_OS, [CONFIG]: "[pi4]\nos_prefix=current/" }, /with os_prefix/],
+    [{ ...PI_OS, [CONFIG]: "#".repeat(15_361) }, /has 15361 bytes, the limit is 15360/],
     [{ ...PI_OS, [CONFIG]: "boot_ramdisk=1" }, /with boot_ramdisk/],
     [{ ...PI_OS, [`${CARD}/AUTOBOOT.TXT`]: "" }, /with autoboot.txt/],
     [{ ...PI_OS, [CONFIG]: "kernel=/kernel8.img" }, /names \/kernel8.img/],
@@ -175,13 +222,13 @@ Deno.test("a card that cannot have a fallback is left alone, and the risk names 
     using pi = device(files);
     pi.shutdown.afterScripts = 0;
     assertMatch((await pi.fallback.activate(signal)).risk ?? "", risk);
-    assertEquals(await pi.fallback.release(signal), []);
+    await pi.fallback.release(signal);
   }
 });
 
 Deno.test("the copy needs its own size plus the space for two new kernels", async () => {
   const copied = Object.entries(PI_OS).filter(([path]) => /firmware\/(?!config|start)/.test(path));
-  const neededBytes = copied.reduce((bytes, [, text]) => bytes + text.length, 220);
+  const neededBytes = copied.reduce((bytes, [, text]) => bytes + text.length, 220 + 2 * "old initramfs".length);
   for (const freeBytes of [neededBytes - 1, neededBytes, neededBytes + 1]) {
     using pi = device(PI_OS, { freeBytes });
     const risk = `no fallback: /boot/firmware has ${freeBytes} bytes free and needs ${neededBytes}`;

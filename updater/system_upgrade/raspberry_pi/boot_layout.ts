@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { BOOT_CONFIG_APPEND_MAX_BYTES } from "../../../contracts/limits.ts";
 import type { UpgradePlan } from "../apt/parse_output.ts";
 import { isKernelImage } from "../kernel_packages.ts";
 import { type Setting, valuesOf } from "./config_txt.ts";
@@ -10,6 +11,8 @@ import { type Setting, valuesOf } from "./config_txt.ts";
 export interface BootPartition {
   /** Of `config.txt` and the files that it includes. */
   readonly settings: readonly Setting[];
+  /** Size of `config.txt` without the updater's lines. */
+  readonly configBytes: number;
   /** Names at the top of the partition. */
   readonly names: readonly string[];
   /** Names in `/boot`, where packages install kernels. */
@@ -21,6 +24,10 @@ export interface KnownLayout {
   readonly kind: "raspberry-pi-os" | "debian";
   /** The files and folders that `os_prefix` applies to. */
   readonly files: readonly string[];
+  /** Files that firmware from before December 2025 looks for under the prefix twice, with `auto_initramfs`. */
+  readonly doubled: readonly string[];
+  /** The path that the hooks copy each file from. */
+  readonly sources: readonly (readonly [name: string, path: string])[];
   readonly kernels: number;
   /** Lines that keep `config.txt` on the present kernel. */
   readonly lines: readonly string[];
@@ -31,12 +38,19 @@ export type BootLayout = KnownLayout | { readonly kind: "unknown"; readonly why:
 const FILE_SETTINGS = ["kernel", "initramfs", "ramfsfile", "cmdline", "device_tree", "armstub"] as const;
 /** Files that the boot loader looks for by itself. */
 const DEFAULT_FILES = /^(?:kernel.*\.img|initramfs.*|armstub.*\.bin|.*\.dtb|cmdline\.txt|overlays)$/i;
+const PI_OS_SUFFIXES = { "v8": "8", "v8-rt": "8_rt", "2712": "_2712" } as const;
 const PLAIN_NAME = /^\w[\w.+~-]*$/;
 /** These carry `start*.elf` and `bootcode.bin`, which `os_prefix` does not apply to. */
 const FIRMWARE_PACKAGES: readonly string[] = ["raspi-firmware", "raspberrypi-bootloader"];
 
 export function bootLayout(partition: BootPartition): BootLayout {
-  const { settings, names, installed } = partition;
+  const { settings, configBytes, names, installed } = partition;
+  if (configBytes > BOOT_CONFIG_APPEND_MAX_BYTES) {
+    return {
+      kind: "unknown",
+      why: `config.txt has ${configBytes} bytes, the limit is ${BOOT_CONFIG_APPEND_MAX_BYTES}`,
+    };
+  }
   const own = ownScheme(partition);
   if (own !== undefined) return { kind: "unknown", why: `the device chooses its boot files with ${own}` };
   // A value is a list of files, and for `initramfs` an address after it.
@@ -50,14 +64,32 @@ export function bootLayout(partition: BootPartition): BootLayout {
   ).toSorted();
   const kernels = files.filter((name) => /^kernel.*\.img$/i.test(name)).length;
   if (kernels > 0 && installed.some((name) => /^vmlinuz-.*-rpi-/.test(name))) {
-    return { kind: "raspberry-pi-os", files, kernels, lines: [] };
+    const doubled = files.filter((name) => /^initramfs/i.test(name));
+    return { kind: "raspberry-pi-os", files, doubled, sources: piOsSources(installed), kernels, lines: [] };
   }
   const [kernel = "", ...others] = valuesOf(settings, "kernel");
   const initramfs = valuesOf(settings, "initramfs").map((value) => `initramfs ${value}`);
   if (kernel.startsWith("vmlinuz-") && installed.includes(kernel) && others.length === 0 && initramfs.length <= 1) {
-    return { kind: "debian", files, kernels: 1, lines: [`kernel=${kernel}`, ...initramfs] };
+    const trees = `/usr/lib/${kernel.replace("vmlinuz", "linux-image")}/broadcom`;
+    const sources = [
+      ...named.filter((name) => /^(?:vmlinuz|initrd\.img)-/.test(name)).map((name) => [name, `/boot/${name}`] as const),
+      ...files.filter((name) => name.endsWith(".dtb")).map((name) => [name, `${trees}/${name}`] as const),
+    ];
+    return { kind: "debian", files, doubled: [], sources, kernels: 1, lines: [`kernel=${kernel}`, ...initramfs] };
   }
   return { kind: "unknown", why: "the boot partition has neither Raspberry Pi OS's layout nor Debian's" };
+}
+
+/** The newest kernel of each model, with its initramfs. */
+function piOsSources(installed: readonly string[]): KnownLayout["sources"] {
+  const kernels = installed.filter((name) => name.startsWith("vmlinuz-") && PLAIN_NAME.test(name))
+    .toSorted((one, other) => one.localeCompare(other, "en", { numeric: true }));
+  return Object.entries(PI_OS_SUFFIXES).flatMap(([flavour, suffix]) => {
+    const kernel = kernels.findLast((name) => name.endsWith(`-rpi-${flavour}`));
+    if (kernel === undefined) return [];
+    const initrd = kernel.replace("vmlinuz", "initrd.img");
+    return [[`kernel${suffix}.img`, `/boot/${kernel}`], [`initramfs${suffix}`, `/boot/${initrd}`]] as const;
+  });
 }
 
 /** A way of choosing boot files that the fallback would override, or be overridden by. */

@@ -16,12 +16,11 @@ export interface Edit {
   readonly text?: string;
 }
 
-/** Also matches after an editor has changed the line endings, or a person has removed all but the last line. */
-const BLOCK = new RegExp(
-  String.raw`(?:\r?\n# fleet-updater .*\r?\n\[all\]\r?\n(?:(?:kernel=|initramfs ).*\r?\n)*|^)` +
-    String.raw`os_prefix=${FALLBACK_FOLDER}/[ \t]*(?:\r?\n|$)`,
-  "m",
-);
+const HEAD = String
+  .raw`(?:\r?\n|^)# fleet-updater removes .*\r?\n(?:\[all\]\r?\n)?(?:kernel=vmlinuz-.*\r?\n(?:initramfs .*\r?\n)?)?`;
+const PREFIX = String.raw`os_prefix=${FALLBACK_FOLDER}/[ \t]*(?:\r?\n|$)`;
+/** Also matches after an editor has changed the line endings, or a person has removed only one of the two parts. */
+const BLOCK = new RegExp(`${HEAD}(?:${PREFIX})?|^${PREFIX}`, "m");
 
 /** Every setting but the updater's own. Sections are ignored, because the card may move to another model. */
 export function parseSettings(text: string): Setting[] {
