@@ -186,8 +186,15 @@ export class AptLab implements AsyncDisposable {
     const { bootIdBefore, bootIdAfter } = status.summary ?? {};
     assert(bootIdAfter !== undefined && bootIdBefore !== bootIdAfter, "the same boot");
     assertEquals(status.firstHeartbeat?.bootId, bootIdAfter);
-    assertEquals(await this.lab.device.sh("dpkg --audit"), "");
+    await this.settles();
     return status;
+  }
+
+  /** Waits until dpkg has nothing left to finish. Right after a run, it may be removing old kernels. */
+  async settles(): Promise<void> {
+    const { device, kind } = this.lab;
+    const isClean = async () => await device.sh("dpkg --audit") === "";
+    await waitUntil("dpkg to have nothing to finish", isClean, 30_000 * kind.patience, kind.lookIntervalMs);
   }
 
   /** Installed version of a package; empty when it is not installed. */

@@ -64,7 +64,7 @@ async function upgradesTo(apt: AptLab, release: string): Promise<string | undefi
   assertEquals([summary?.kernelAfter, summary?.bootFallback], [release, undefined]);
   const traces = await device.sh("ls /boot/firmware /etc/default; cat /boot/firmware/config.txt");
   assert(!/fleet-|^raspi-firmware-custom/m.test(traces), traces);
-  assertEquals(await device.sh("dpkg --audit"), "");
+  await apt.settles();
   return before?.summary?.bootRisk;
 }
 
