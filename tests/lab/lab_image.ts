@@ -34,8 +34,8 @@ export function systemArchitecture(system: LabSystem): Architecture {
   return ARM_SYSTEMS.some((name) => name === system) ? "aarch64" : Deno.build.arch;
 }
 
-/** What a small real device has, what installs it, and rootless Podman; minbase leaves out what is only recommended. */
-const PACKAGES = [
+/** What a small real device has; minbase leaves out what is only recommended. */
+export const BASE_PACKAGES = [
   "systemd",
   "systemd-sysv",
   "dbus",
@@ -44,6 +44,10 @@ const PACKAGES = [
   "ca-certificates",
   "udev",
   "iproute2",
+] as const;
+/** Containers also have rootless Podman. */
+const PACKAGES = [
+  ...BASE_PACKAGES,
   "podman",
   "crun",
   "uidmap",

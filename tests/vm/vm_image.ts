@@ -5,7 +5,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
+import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
 import { runProgram } from "../lab/run_program.ts";
@@ -16,18 +16,7 @@ export const GUEST_PORTS = { shell: 22, updater: 23, files: 24 } as const;
 /** Where a device has files of this machine. */
 export const SHARED_FOLDER = "/mnt";
 
-const PACKAGES = [
-  "systemd",
-  "systemd-sysv",
-  "dbus",
-  "dbus-user-session",
-  "libpam-systemd",
-  "ca-certificates",
-  "udev",
-  "iproute2",
-  "socat",
-] as const;
-
+const PACKAGES = [...BASE_PACKAGES, "socat"] as const;
 const DISK_BYTES = 4 * 1024 ** 3;
 
 /** A unit that is there from the first moment on, and stays until the last. */

@@ -14,6 +14,7 @@ import type { LabFleet } from "../../lab/lab_fleet.ts";
 import { deviceDeno } from "../../lab/lab_toolchain.ts";
 import type { Scenario } from "../../lab/scenario.ts";
 import { assertForm } from "../../lab/scenarios/forms.ts";
+import { piOf } from "./board.ts";
 
 const SHARE = "/mnt/share";
 const WORKING = "release-2.0.0-compiled";
@@ -67,7 +68,8 @@ async function assertChooses(lab: LabFleet, release: string, version: string, fo
 
 const pageSize: Scenario = {
   name: "pi-page-size",
-  title: "with 16 KiB pages only a padded program loads, and install.sh chooses the build that runs",
+  title:
+    "with 16 KiB pages only a padded program loads, install.sh chooses the build that runs, and a Pi 4 runs it too",
   async run(lab) {
     const { device } = lab;
     assertEquals(await device.sh("getconf PAGESIZE"), "16384");
@@ -82,6 +84,13 @@ const pageSize: Scenario = {
 
     await lab.makeRelease({ version: "2.0.0", form: "compiled" });
     await assertChooses(lab, WORKING, "2.0.0", "compiled");
+
+    await device.sh("cd /boot; cp vmlinuz-*-arm64 initrd.img-*-arm64 firmware; sed -i s/-16k// firmware/config.txt");
+    piOf(lab).model = "pi4";
+    await device.shutDown("reboot");
+    await device.boot();
+    assertEquals(await device.sh(`getconf PAGESIZE; NO_COLOR=1 ${SHARE}/padded eval --print '6 * 7'`), "4096\n42");
+    await lab.agentReady("2.0.0");
   },
 };
 
