@@ -20,7 +20,11 @@ function pure(name: string, fn: () => void): void {
 pure("system attempt and status: strict in every field", () => {
   assertStrictDecoder(systemUpgradeAttempt, systemAttempt);
   // One that failed can have all but the heartbeat, which the one that succeeded has.
-  assertStrictDecoder(systemUpgradeStatus, { ...systemSucceeded, ...systemFailed });
+  assertStrictDecoder(systemUpgradeStatus, {
+    ...systemSucceeded,
+    ...systemFailed,
+    summary: { ...systemSucceeded.summary, bootFallback: true, bootRisk: "firmware" },
+  });
 });
 
 pure("system attempt: its id is the run's", () => {

@@ -104,7 +104,11 @@ pure("response parts: strict in every field", () => {
   const { transaction, ...rest } = state;
   const everyMember = {
     ...rest,
-    systemUpgrade: { ...systemSucceeded, ...systemFailed },
+    systemUpgrade: {
+      ...systemSucceeded,
+      ...systemFailed,
+      summary: { ...systemSucceeded.summary, bootFallback: true, bootRisk: "firmware" },
+    },
     ledgerProblem: "its checksum is wrong",
     linkProblem: "it selects nothing",
     packageProblem: "it did not start",
