@@ -12,9 +12,9 @@ import {
   STATUS_MAX_BYTES,
 } from "../contracts/limits.ts";
 import { silentLogger } from "../lib/log.ts";
-import { FakeDevice } from "../tests/fakes/agent_harness.ts";
-import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../tests/fakes/agent_samples.ts";
-import { FakeNotifier } from "../tests/fakes/fake_notifier.ts";
+import { FakeDevice } from "../testing/fakes/agent_harness.ts";
+import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../testing/samples/agent_samples.ts";
+import { FakeNotifier } from "../testing/fakes/fake_notifier.ts";
 import { drain } from "./drain.ts";
 import { OwnDocument } from "./reporting/own_document.ts";
 import type { LastDrain } from "./upgrade/agent_rules.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { silentLogger } from "../lib/log.ts";
-import { FakeClock } from "../tests/fakes/fake_clock.ts";
-import { FakeNotifier } from "../tests/fakes/fake_notifier.ts";
+import { FakeClock } from "../testing/fakes/fake_clock.ts";
+import { FakeNotifier } from "../testing/fakes/fake_notifier.ts";
 import { feedWatchdog, LoopProgress, watchdogIntervalMs } from "./watchdog.ts";
 
 const STALL_MS = 1_000;

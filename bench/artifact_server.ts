@@ -9,8 +9,8 @@
  */
 import { sha256Hex } from "../contracts/digest.ts";
 import { agentManifest, OCI_EMPTY_TEXT, OCI_EMPTY_TYPE } from "../contracts/oci_artifact.ts";
-import { startArtifactHost } from "../tests/tls/artifact_host.ts";
-import { createTestAuthority } from "../tests/tls/test_authority.ts";
+import { startArtifactHost } from "../testing/servers/https/artifact_host.ts";
+import { createTestAuthority } from "../testing/servers/https/test_authority.ts";
 
 const [file = "", caFile = ""] = Deno.args;
 const authority = await createTestAuthority();

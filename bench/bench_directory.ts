@@ -6,7 +6,7 @@
  */
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../build/bundle.ts";
-import { waitUntil } from "../tests/nats/wait_until.ts";
+import { waitUntil } from "../testing/wait_until.ts";
 
 /** The variable that names the directory of a run. */
 export const DIRECTORY_VARIABLE = "HARMONY_BENCH_DIRECTORY";

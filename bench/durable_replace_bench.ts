@@ -11,7 +11,7 @@ import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { replaceFile } from "../lib/durable/replace_file.ts";
 import { benchDirectory } from "./bench_directory.ts";
 import { type Absent, compare, type Way } from "./comparison.ts";
-import { missingProgram } from "./find_program.ts";
+import { missingProgram } from "../testing/find_program.ts";
 import { startLineServer } from "./line_server.ts";
 import { runProgram } from "./run_program.ts";
 

@@ -9,7 +9,7 @@ import { artifactFetcher } from "../lib/fetch/fetcher.ts";
 import { startArtifactSource } from "./artifact_source.ts";
 import { benchDirectory } from "./bench_directory.ts";
 import { type Absent, compare, type Way } from "./comparison.ts";
-import { missingProgram } from "./find_program.ts";
+import { missingProgram } from "../testing/find_program.ts";
 import { runProgram } from "./run_program.ts";
 
 const PIPELINE = `

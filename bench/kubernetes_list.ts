@@ -10,8 +10,8 @@ import { BUCKET_SPECS } from "../contracts/buckets.ts";
 import { FLEET_SIZE_MAX } from "../contracts/limits.ts";
 import { openStore } from "../fleet/stores/open_store.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
-import { sampleDeviceStatus } from "../tests/fakes/memory_fleet.ts";
-import { startNatsServer } from "../tests/nats/nats_server.ts";
+import { sampleDeviceStatus } from "../testing/fleet/memory_fleet.ts";
+import { startNatsServer } from "../testing/servers/nats/nats_server.ts";
 
 function page(query: URLSearchParams, devices: number): object {
   const from = Number(query.get("continue"));

@@ -5,7 +5,7 @@
  */
 import { PROGRAMS } from "../build/programs.ts";
 import { FLEET_SIZE_MAX } from "../contracts/limits.ts";
-import { findNatsServer } from "../tests/nats/find_nats_server.ts";
+import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
 import { writeNote } from "./round_note.ts";
 import { runProgram } from "./run_program.ts";
 

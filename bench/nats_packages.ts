@@ -18,10 +18,10 @@ import { connectBus } from "../lib/bus/connect.ts";
 import type { KvBucket } from "../lib/bus/port.ts";
 import { snapshotMap } from "../lib/bus/snapshot_map.ts";
 import { withDeadline } from "../lib/deadline.ts";
-import { startNatsServer } from "../tests/nats/nats_server.ts";
-import { testBusOptions } from "../tests/nats/test_bus.ts";
-import { openTestFleet } from "../tests/nats/test_fleet.ts";
-import { startTlsNatsServer } from "../tests/nats/tls_server.ts";
+import { startNatsServer } from "../testing/servers/nats/nats_server.ts";
+import { testBusOptions } from "../testing/servers/nats/test_bus.ts";
+import { openTestFleet } from "../testing/servers/nats/test_fleet.ts";
+import { startTlsNatsServer } from "../testing/servers/nats/tls_server.ts";
 import { runProgram } from "./run_program.ts";
 import { SNAPSHOT_READERS } from "./snapshot_readers.ts";
 

@@ -11,8 +11,8 @@ import type { BusEntry } from "../lib/bus/port.ts";
 import { Devices } from "../operator/devices/devices.ts";
 import { type DeviceBucket, FleetCache } from "../operator/devices/fleet_cache.ts";
 import { Releases } from "../operator/releases/releases.ts";
-import { FakeOperatorContext } from "../tests/fakes/fake_operator_context.ts";
-import { MemoryBroker } from "../tests/fakes/memory_bus.ts";
+import { FakeOperatorContext } from "../testing/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../testing/fakes/memory_bus.ts";
 
 const ENCODER = new TextEncoder();
 const BOOT_ID = "b6d3a5ad-4b63-4d0e-9d3f-2f6a3d1c9b11";

@@ -10,7 +10,7 @@
 import type { Device, Liveness } from "../contracts/device_resource.ts";
 import { SILENCE_URGENT_FOR_MS } from "../contracts/limits.ts";
 import { API_VERSION } from "../contracts/resource.ts";
-import { release } from "../tests/fakes/operator_samples.ts";
+import { release } from "../testing/samples/operator_samples.ts";
 import { ScrapedFleet } from "../tests/integration/metrics/scraped_fleet.ts";
 
 const SCRAPES = 100;

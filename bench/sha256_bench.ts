@@ -9,7 +9,7 @@ import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { artifactFile } from "./artifact_file.ts";
 import { benchDirectory } from "./bench_directory.ts";
 import { type Absent, compare, type Way } from "./comparison.ts";
-import { missingProgram } from "./find_program.ts";
+import { missingProgram } from "../testing/find_program.ts";
 import { runProgram } from "./run_program.ts";
 
 const { path, sizeBytes, sha256 } = await artifactFile(await benchDirectory());

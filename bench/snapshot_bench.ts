@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { PROGRAMS } from "../build/programs.ts";
-import { findNatsServer } from "../tests/nats/find_nats_server.ts";
+import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
 import { benchDirectory } from "./bench_directory.ts";
 import { compare, type Way } from "./comparison.ts";
 import { startLineServer } from "./line_server.ts";

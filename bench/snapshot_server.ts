@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { BUCKET_SPECS } from "../contracts/buckets.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import type { KvBucket } from "../lib/bus/port.ts";
-import { startNatsServer } from "../tests/nats/nats_server.ts";
+import { startNatsServer } from "../testing/servers/nats/nats_server.ts";
 import { SNAPSHOT_SIZES } from "./snapshot_sizes.ts";
 
 /** Bytes of a value, such as a heartbeat has. */

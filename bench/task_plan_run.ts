@@ -15,8 +15,8 @@ import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { loadPlan } from "../fleet/tasks/plan.ts";
 import { planRun } from "../operator/tasks/planner.ts";
-import { taskRun } from "../tests/fakes/task_samples.ts";
-import { startNatsServer } from "../tests/nats/nats_server.ts";
+import { taskRun } from "../testing/samples/task_samples.ts";
+import { startNatsServer } from "../testing/servers/nats/nats_server.ts";
 import { forgetPeak, readMemory } from "./process_memory.ts";
 import { removeFleet, storedFleet } from "./task_fleet.ts";
 

@@ -20,8 +20,8 @@ import { deviceSpecGroups } from "../operator/devices/group_source.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { PACING, WorkQueue } from "../operator/runtime/work_queue.ts";
 import { Tasks } from "../operator/tasks/tasks.ts";
-import { runSpec } from "../tests/fakes/task_samples.ts";
-import { startNatsServer } from "../tests/nats/nats_server.ts";
+import { runSpec } from "../testing/samples/task_samples.ts";
+import { startNatsServer } from "../testing/servers/nats/nats_server.ts";
 import { forgetPeak, readMemory } from "./process_memory.ts";
 import { removeFleet, storedFleet } from "./task_fleet.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { parseArgs } from "node:util";
-import { freshSeed } from "../tests/fakes/seeded_random.ts";
+import { freshSeed } from "../testing/seeded_random.ts";
 import type { LabSystem } from "../tests/lab/lab_image.ts";
 import { type CutRequest, DEFAULT_CUTS } from "../tests/lab/power_cuts/cut_request.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { dirname, join } from "node:path";
-import { findProgram } from "../bench/find_program.ts";
+import { findProgram } from "../testing/find_program.ts";
 import { PROGRAMS } from "./programs.ts";
 import { packageHeader, scriptHeader } from "./script_header.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals, assertNotEquals, assertRejects } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { release } from "../tests/golden/fleet_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { release } from "../testing/samples/fleet_documents.ts";
 import {
   agentReleaseSpec,
   agentReleaseStatus,

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { attempt, newerAttempt, statusRejected, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
-import { WIRE_SAMPLES } from "../tests/golden/wire_samples.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { attempt, newerAttempt, statusRejected, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
+import { WIRE_SAMPLES } from "../testing/samples/wire_samples.ts";
 import {
   agentUpgradeAttempt,
   agentUpgradeStatus,

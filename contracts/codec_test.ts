@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertStrictEquals, assertThrows } from "@std/assert";
-import { assertRejected } from "../tests/assert/strict_decoder.ts";
+import { assertRejected } from "../testing/assert/strict_decoder.ts";
 import {
   decodeBytes,
   decodeError,

@@ -1,5 +1,5 @@
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { device } from "../tests/golden/fleet_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { device } from "../testing/samples/fleet_documents.ts";
 import { DEVICE_ID_LABEL, deviceSpec, deviceStatus, LIVENESS } from "./device_resource.ts";
 import {
   CAPABILITIES_MAX,

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertLess } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { deployment, deploymentFailed, desiredWeb } from "../tests/golden/deployment_documents.ts";
-import { WIRE_SAMPLES } from "../tests/golden/wire_samples.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { deployment, deploymentFailed, desiredWeb } from "../testing/samples/deployment_documents.ts";
+import { WIRE_SAMPLES } from "../testing/samples/wire_samples.ts";
 import { BUCKET_SPECS, BUCKETS, deploymentStatusFilter, deploymentStatusKey } from "./buckets.ts";
 import {
   CONTAINER_STATES,

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { assertRejected } from "../tests/assert/strict_decoder.ts";
+import { assertRejected } from "../testing/assert/strict_decoder.ts";
 import type { Decoder } from "./codec.ts";
 import {
   absolutePath,

@@ -1,7 +1,7 @@
 /** Every document with all its fields at their limits fits where it is kept and through what it is sent. */
 import { assert, assertEquals, assertLess, assertLessOrEqual } from "@std/assert";
-import { beat, device, info, release } from "../tests/golden/fleet_documents.ts";
-import { attempt, newerAttempt, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
+import { beat, device, info, release } from "../testing/samples/fleet_documents.ts";
+import { attempt, newerAttempt, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
 import { agentReleaseSpec } from "./agent_release.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus, type PostMortem, selfTestReport } from "./agent_upgrade.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "./buckets.ts";

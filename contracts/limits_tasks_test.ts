@@ -7,7 +7,7 @@ import {
   systemAttempt,
   systemSucceeded,
   taskRun,
-} from "../tests/golden/task_documents.ts";
+} from "../testing/samples/task_documents.ts";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "./buckets.ts";
 import { type CommandReport, systemUpgradeAttempt, systemUpgradeStatus } from "./system_upgrade.ts";
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest, taskRunSpec, taskRunStatus } from "./task_run.ts";

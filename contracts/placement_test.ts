@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { GROUPS_MAX, LABELS_MAX } from "./limits.ts";
 import { allowedGroups, place, type PlacementRule, targetSelector } from "./placement.ts";
 

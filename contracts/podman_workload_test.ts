@@ -1,6 +1,6 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { workload } from "../tests/golden/deployment_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { workload } from "../testing/samples/deployment_documents.ts";
 import { FleetError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { containerName, image, podmanV0, publishedPort, volume, workloadContainer } from "./podman_workload.ts";

@@ -1,5 +1,5 @@
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { device } from "../tests/golden/fleet_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { device } from "../testing/samples/fleet_documents.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
 import { condition, conditions, IDENTITY_ANNOTATION, storedMetadata } from "./resource.ts";
 

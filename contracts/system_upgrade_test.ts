@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { runId, systemAttempt, systemFailed, systemSucceeded } from "../tests/golden/task_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { runId, systemAttempt, systemFailed, systemSucceeded } from "../testing/samples/task_documents.ts";
 import { COMMAND_REPORT_MAX_BYTES, PACKAGE_NAME_MAX_CHARS, PACKAGES_NAMED_MAX } from "./limits.ts";
 import {
   commandReport,

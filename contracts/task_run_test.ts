@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { historyRecord, leftOut, planChunk, planManifest, taskRun } from "../tests/golden/task_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { historyRecord, leftOut, planChunk, planManifest, taskRun } from "../testing/samples/task_documents.ts";
 import { decodeProblems } from "./decode_problems.ts";
 import {
   FLEET_SIZE_MAX,

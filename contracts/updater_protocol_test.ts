@@ -1,7 +1,7 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
-import { assertRejected, assertStrictDecoder } from "../tests/assert/strict_decoder.ts";
-import { systemAttempt, systemFailed, systemSucceeded } from "../tests/golden/task_documents.ts";
-import { attempt, newerAttempt, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
+import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
+import { systemAttempt, systemFailed, systemSucceeded } from "../testing/samples/task_documents.ts";
+import { attempt, newerAttempt, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
 import { AGENT_UPGRADE_SCHEMA, agentUpgradeAttempt } from "./agent_upgrade.ts";
 import { object } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";

@@ -5,7 +5,7 @@ import {
   DASHBOARD_READ_REST_FACTOR,
   DASHBOARD_READ_WAIT_MS,
 } from "../contracts/limits.ts";
-import { FakeClock } from "../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import { ReadCache } from "./read_cache.ts";
 
 Deno.test("viewers share a slow read, do not wait for it, and let it rest", async () => {

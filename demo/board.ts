@@ -11,8 +11,8 @@ import { deviceInfo } from "../contracts/device.ts";
 import { DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../contracts/limits.ts";
 import { pause } from "../lib/async.ts";
 import { systemClock } from "../lib/deadline.ts";
-import type { Fleet } from "../tests/fleet/fleet.ts";
-import type { FleetDevice } from "../tests/fleet/fleet_device.ts";
+import type { Fleet } from "../testing/fleet/fleet.ts";
+import type { FleetDevice } from "../testing/fleet/fleet_device.ts";
 import {
   changedRows,
   type DeviceChange,

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { statusComplete, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
+import { statusComplete, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
 import { COMPLETES, expectEnd, expectEqual, REFUSED, resultLines, ROLLED_BACK, tally } from "./expectation.ts";
 
 const ROLLED_BACK_END = {

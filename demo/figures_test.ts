@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { statusComplete, statusPreparing, statusRolledBack } from "../tests/golden/upgrade_documents.ts";
+import { statusComplete, statusPreparing, statusRolledBack } from "../testing/samples/upgrade_documents.ts";
 import { figureLines, runFigures, seconds, spread, timeBetweenMs } from "./figures.ts";
 
 Deno.test("timeBetweenMs() needs both phases", () => {

@@ -4,8 +4,8 @@
  * @module
  */
 import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
-import { missingApiServer } from "../tests/kubernetes/api_server.ts";
-import { findNatsServer } from "../tests/nats/find_nats_server.ts";
+import { missingApiServer } from "../testing/servers/kubernetes/api_server.ts";
+import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
 import { DEMO_COMMAND, type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./command_line.ts";
 import { runDemo } from "./run_demo.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";

@@ -2,10 +2,10 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../contracts/buckets.ts";
 import { FleetError } from "../contracts/errors.ts";
 import { BusConnectError } from "../lib/bus/bus_error.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../tests/fakes/memory_fleet.ts";
-import { memoryWorld, runLine } from "../tests/fakes/memory_fleetctl.ts";
-import { MemoryTerminal } from "../tests/fakes/memory_terminal.ts";
-import { assertGolden } from "../tests/golden/golden.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../testing/fleet/memory_fleet.ts";
+import { memoryWorld, runLine } from "../testing/fleet/memory_fleetctl.ts";
+import { MemoryTerminal } from "../testing/fakes/memory_terminal.ts";
+import { assertGolden } from "../testing/assert/golden.ts";
 import type { FleetctlWorld } from "./commands/runner.ts";
 import { runFleetctl } from "./run_fleetctl.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FakeClock, settle } from "../tests/fakes/fake_clock.ts";
+import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
 import { aborted, Backoff, onAbort, WakeUp } from "./async.ts";
 
 /** Whether a pause is over, once everything has run that can. */

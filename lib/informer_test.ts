@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FakeClock } from "../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import { aborted } from "./async.ts";
 import { type Entry, Informer, type SourceEvent } from "./informer.ts";
 import { silentLogger } from "./log.ts";

@@ -7,7 +7,7 @@ import {
   LOG_FIELDS_MAX,
   LOG_STATES_MAX,
 } from "../contracts/limits.ts";
-import { FakeClock } from "../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import { createLogger, type Logger, type LoggerOptions, silentLogger } from "./log.ts";
 
 function recorder(

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
-import { entryOf, ownerOf } from "../../tests/fakes/workload_samples.ts";
-import { workload } from "../../tests/golden/deployment_documents.ts";
+import { entryOf, ownerOf } from "../../testing/samples/workload_samples.ts";
+import { workload } from "../../testing/samples/deployment_documents.ts";
 import { containerSpec } from "../workloads/container_labels.ts";
 import { engineReference, specGenerator } from "./spec_generator.ts";
 

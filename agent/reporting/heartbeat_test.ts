@@ -9,9 +9,9 @@ import {
   HEARTBEAT_MIN_GAP_MS,
 } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { DEVICE_ID, STARTED_AT, uuidOf } from "../../tests/fakes/agent_samples.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
+import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { HeartbeatLoop } from "./heartbeat.ts";
 
 const FACTS = {

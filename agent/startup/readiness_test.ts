@@ -2,7 +2,7 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { silentNotifier } from "../../lib/systemd/notify.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 
 /** Retries a step that starts working at a given time. @returns the time and result of the last attempt */

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { attemptOf, PATHS, viewOf } from "../../tests/fakes/agent_samples.ts";
+import { attemptOf, PATHS, viewOf } from "../../testing/samples/agent_samples.ts";
 import { judgeVersion } from "./run_startup.ts";
 
 const judge = (compiled: string, phase: Parameters<typeof viewOf>[1]) =>

@@ -4,8 +4,8 @@ import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { IssuerRefusal } from "../../lib/identity/issuer.ts";
 import { silentLogger as log } from "../../lib/log.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { TokenKeeper } from "./token_keeper.ts";
 
 const LIFETIME_MS = 3_600_000;

@@ -18,7 +18,7 @@ import {
   statusOf,
   uuidOf,
   viewOf,
-} from "../../tests/fakes/agent_samples.ts";
+} from "../../testing/samples/agent_samples.ts";
 import {
   decideMirror,
   identityOf,

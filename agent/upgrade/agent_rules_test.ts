@@ -17,7 +17,7 @@ import {
   updaterStateOf,
   uuidOf,
   viewOf,
-} from "../../tests/fakes/agent_samples.ts";
+} from "../../testing/samples/agent_samples.ts";
 import {
   type AgentIntent,
   decideIntent,

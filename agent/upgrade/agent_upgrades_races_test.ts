@@ -2,8 +2,8 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { UPDATER_AWAY_AFTER_MS, UPDATER_POLL_ACTIVE_MS, UPDATER_POLL_IDLE_MS } from "../../contracts/limits.ts";
-import { FakeDevice, UpgradeLife } from "../../tests/fakes/agent_harness.ts";
-import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../tests/fakes/agent_samples.ts";
+import { FakeDevice, UpgradeLife } from "../../testing/fakes/agent_harness.ts";
+import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../testing/samples/agent_samples.ts";
 
 async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {
   const device = await new FakeDevice().prepare();

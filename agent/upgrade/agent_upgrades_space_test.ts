@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { sha256Hex } from "../../contracts/digest.ts";
-import { attemptOf, PATHS } from "../../tests/fakes/agent_samples.ts";
-import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
+import { attemptOf, PATHS } from "../../testing/samples/agent_samples.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { InstallSpace } from "./agent_upgrades.ts";
 
 const BYTES = new TextEncoder().encode("the binary of an earlier release");

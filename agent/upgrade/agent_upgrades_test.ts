@@ -2,8 +2,8 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CLOCK_EARLIEST_MS, INTENT_RECHECK_MS, UPDATER_POLL_IDLE_MS } from "../../contracts/limits.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { FakeDevice, UpgradeLife } from "../../tests/fakes/agent_harness.ts";
-import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../tests/fakes/agent_samples.ts";
+import { FakeDevice, UpgradeLife } from "../../testing/fakes/agent_harness.ts";
+import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../testing/samples/agent_samples.ts";
 
 /** Runs a test against a device with a running intent loop. */
 async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {

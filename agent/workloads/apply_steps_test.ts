@@ -12,8 +12,8 @@ import {
   REPLACE_RETRY_MS,
   REPLACE_TRIES_MAX,
 } from "../../contracts/limits.ts";
-import { containerOf, entryOf } from "../../tests/fakes/workload_samples.ts";
-import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
+import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
 
 const OLD = containerOf("app");
 const NEW = containerOf("app", { command: ["/bin/srve"] });

@@ -1,7 +1,7 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { podmanV0, type WorkloadContainer } from "../../contracts/podman_workload.ts";
-import { containerOf, entryOf, ownerOf } from "../../tests/fakes/workload_samples.ts";
-import { workload } from "../../tests/golden/deployment_documents.ts";
+import { containerOf, entryOf, ownerOf } from "../../testing/samples/workload_samples.ts";
+import { workload } from "../../testing/samples/deployment_documents.ts";
 import { containerSpec, ownershipOf, specDigests } from "./container_labels.ts";
 
 const [FULL, BARE] = podmanV0(workload, "").containers as [WorkloadContainer, WorkloadContainer];

@@ -1,5 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { settle } from "../../tests/fakes/fake_clock.ts";
+import { settle } from "../../testing/fakes/fake_clock.ts";
 import { MutationGate } from "./mutation_gate.ts";
 
 Deno.test("MutationGate admits nothing before it is opened and after it is closed", async () => {

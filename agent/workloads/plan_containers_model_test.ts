@@ -5,10 +5,10 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { DEVICE_ID, uuidOf } from "../../tests/fakes/agent_samples.ts";
-import { FakeEngine } from "../../tests/fakes/fake_engine.ts";
-import { freshSeed, seededRandom } from "../../tests/fakes/seeded_random.ts";
-import { containerOf, entryOf, heldOf, IMAGE, madeFrom } from "../../tests/fakes/workload_samples.ts";
+import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
+import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
+import { containerOf, entryOf, heldOf, IMAGE, madeFrom } from "../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import {
   containerSpec,

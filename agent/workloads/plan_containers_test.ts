@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
-import { DEVICE_ID, uuidOf } from "../../tests/fakes/agent_samples.ts";
-import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../tests/fakes/workload_samples.ts";
+import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { labelsOf } from "./container_labels.ts";
 import type { HeldState } from "./desired_state.ts";

@@ -6,8 +6,8 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { REPLACE_RETRY_MS } from "../../contracts/limits.ts";
-import { containerOf, entryOf } from "../../tests/fakes/workload_samples.ts";
-import { WorkloadWorld } from "../../tests/fakes/workload_world.ts";
+import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
 import { engineError } from "../podman/engine_error.ts";
 
 const KEPT = entryOf(3, [containerOf("kept")]);

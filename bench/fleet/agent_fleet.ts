@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { WATCH_RECHECK_MS } from "../../contracts/limits.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
-import type { NatsServer } from "../../tests/nats/nats_server.ts";
+import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import type { LineServer } from "../line_server.ts";
 import { forgetPeak } from "../process_memory.ts";
 import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { type SecuredPlane, startSecuredPlane } from "../../tests/identity/secured_plane.ts";
+import { type SecuredPlane, startSecuredPlane } from "../../testing/servers/identity/secured_plane.ts";
 import type { LineServer } from "../line_server.ts";
 import { runProgram } from "../run_program.ts";
 import { cpuS, memoryOf, nowS, sum } from "./meters.ts";

@@ -6,8 +6,8 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { streamName } from "../../contracts/subjects.ts";
-import type { NatsServer } from "../../tests/nats/nats_server.ts";
-import { findProgram } from "../find_program.ts";
+import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
+import { findProgram } from "../../testing/find_program.ts";
 import { parseProcessMemory, type ProcessMemory } from "../process_memory.ts";
 import { runProgram } from "../run_program.ts";
 

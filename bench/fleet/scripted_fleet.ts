@@ -7,7 +7,7 @@
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { DEVICE_SCHEMA } from "../../contracts/device.ts";
-import { bytesOf, statusOf } from "../../tests/fakes/agent_samples.ts";
+import { bytesOf, statusOf } from "../../testing/samples/agent_samples.ts";
 import { cpuS, memoryOf, nowS, sum } from "./meters.ts";
 import type { Readings } from "./report.ts";
 import { type FleetRun, registerDevices, releaseToAll, startBroker, startOperator, untilOnline } from "./rig.ts";

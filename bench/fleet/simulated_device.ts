@@ -15,8 +15,8 @@ import type { BusOptions } from "../../lib/bus/nats_settings.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { createLogger } from "../../lib/log.ts";
 import { silentNotifier } from "../../lib/systemd/notify.ts";
-import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
-import { ScriptedUpdater } from "../../tests/fakes/scripted_updater.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
+import { ScriptedUpdater } from "../../testing/fleet/scripted_updater.ts";
 import type { WatchTally } from "./watch_tally.ts";
 
 /** The password of every user of the benchmark's server. */

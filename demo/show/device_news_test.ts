@@ -1,7 +1,7 @@
 import { assertEquals, assertStrictEquals } from "@std/assert";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
-import { statusComplete, statusPreparing, statusRolledBack } from "../../tests/golden/upgrade_documents.ts";
+import { statusComplete, statusPreparing, statusRolledBack } from "../../testing/samples/upgrade_documents.ts";
 import { changedRows, changeLine, deviceRow, noNews, withInfo, withStatus } from "./device_news.ts";
 
 function info(agentVersion: string, step: DeviceInfo["step"]): DeviceInfo {

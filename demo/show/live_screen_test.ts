@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { TerminalEmulator } from "../../tests/fakes/terminal_emulator.ts";
-import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { TerminalEmulator } from "../../testing/fakes/terminal_emulator.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import type { DeviceRow } from "./device_news.ts";
 import { LiveScreen } from "./live_screen.ts";
 

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
-import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import type { DeviceRow } from "./device_news.ts";
 import { PlainScreen } from "./plain_screen.ts";
 

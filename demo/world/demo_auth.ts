@@ -4,8 +4,8 @@
  * @module
  */
 import { USERS } from "../../fleetctl/nats/accounts.ts";
-import type { DeviceSetup } from "../../tests/fleet/fleet_device.ts";
-import { startSecuredPlane } from "../../tests/identity/secured_plane.ts";
+import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
+import { startSecuredPlane } from "../../testing/servers/identity/secured_plane.ts";
 
 export type DemoAuth = Awaited<ReturnType<typeof startDemoAuth>>;
 

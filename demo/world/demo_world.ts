@@ -12,12 +12,17 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
 import { openStore } from "../../fleet/stores/open_store.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
-import type { AgentBuild } from "../../tests/fleet/agent_builds.ts";
-import { FAST_UPDATER, Fleet } from "../../tests/fleet/fleet.ts";
-import { FleetOperator } from "../../tests/fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../tests/fleet/fleetctl_program.ts";
-import { ApiServer } from "../../tests/kubernetes/api_server.ts";
-import { adminLogin, installCrds, type NamespaceLogin, operatorLogin } from "../../tests/kubernetes/fleet_namespace.ts";
+import type { AgentBuild } from "../../testing/fleet/agent_builds.ts";
+import { FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { ApiServer } from "../../testing/servers/kubernetes/api_server.ts";
+import {
+  adminLogin,
+  installCrds,
+  type NamespaceLogin,
+  operatorLogin,
+} from "../../testing/servers/kubernetes/fleet_namespace.ts";
 import { type DemoAuth, startDemoAuth } from "./demo_auth.ts";
 import { devicesManifest, releaseManifest, type ReleaseText } from "./manifests.ts";
 import { killOwnProcesses } from "./own_processes.ts";

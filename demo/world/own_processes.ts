@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 
 /**
  * Whether a process runs a program of a demo. What merely looks at its files (`tail -f`, an editor) does not.

@@ -1,8 +1,8 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
-import { RUN_ID } from "../../tests/fakes/task_samples.ts";
+import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { RUN_ID } from "../../testing/samples/task_samples.ts";
 import { readIntents } from "./read_buckets.ts";
 
 Deno.test("readIntents() includes removed intents, and fails if the server is down", async () => {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { DEPLOYMENT_PHASES } from "../../contracts/fleet_deployment.ts";
-import { seededRandom } from "../../tests/fakes/seeded_random.ts";
+import { seededRandom } from "../../testing/seeded_random.ts";
 import { type Contribution, DeploymentCounts, deploymentTargetState, type ReportedState } from "./deployment_counts.ts";
 
 function report(changes: Partial<ReportedState> = {}): ReportedState {

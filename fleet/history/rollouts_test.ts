@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import { FLEET_NOW_MS, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
+import { FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
 import { nextRollouts, RolloutSnapshot } from "./rollouts.ts";
 
 function edited(generation: number, version: string): AgentRelease {

@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import { ago, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
-import { nextReleaseStatus } from "../../tests/fakes/status_samples.ts";
+import { ago, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
+import { nextReleaseStatus } from "../../testing/samples/status_samples.ts";
 import { pendingCount, problemText, releaseAdvice, releaseState } from "./agent_release.ts";
 
 const state = (status: Partial<AgentReleaseStatus> | undefined, paused = false) => {

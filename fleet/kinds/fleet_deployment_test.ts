@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { deployment } from "../../tests/fakes/operator_samples.ts";
-import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../tests/fakes/status_samples.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
+import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../testing/samples/status_samples.ts";
 import { deploymentAdvice, deploymentState } from "./fleet_deployment.ts";
 
 /** A deployment with the status that the operator writes. */

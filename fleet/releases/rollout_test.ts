@@ -10,9 +10,9 @@ import {
 } from "../../contracts/limits.ts";
 import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
-import { assertRejected } from "../../tests/assert/strict_decoder.ts";
-import { sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { digest, release } from "../../tests/fakes/operator_samples.ts";
+import { assertRejected } from "../../testing/assert/strict_decoder.ts";
+import { sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { digest, release } from "../../testing/samples/operator_samples.ts";
 import type { DeviceView } from "./canaries.ts";
 import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
 

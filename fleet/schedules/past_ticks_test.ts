@@ -2,9 +2,9 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { tickKey, type TickRecord } from "../../contracts/history.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
-import { uuidOf } from "../../tests/fakes/agent_samples.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
-import { runSpec, taskRun } from "../../tests/fakes/task_samples.ts";
+import { uuidOf } from "../../testing/samples/agent_samples.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 import { readAndPlan, recordRestore } from "./past_ticks.ts";
 
 const TICK = ago(600_000);

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { resourceName } from "../../contracts/formats.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleSpec } from "../../contracts/task_schedule.ts";
-import { endedStatus, runSpec, taskRun } from "../../tests/fakes/task_samples.ts";
+import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 import { scheduleAdvice } from "../kinds/task_schedule.ts";
 import { openRunName, planSchedule, runName } from "./schedule_plan.ts";
 

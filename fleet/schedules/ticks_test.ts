@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { recurrence } from "../../contracts/task_schedule.ts";
-import { freshSeed, seededRandom } from "../../tests/fakes/seeded_random.ts";
+import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
 import { Ticks } from "./ticks.ts";
 
 const DAY_MS = 86_400_000;

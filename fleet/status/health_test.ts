@@ -22,10 +22,17 @@ import {
   MemoryFleet,
   sampleDeviceStatus,
   sampleReleaseStatus,
-} from "../../tests/fakes/memory_fleet.ts";
-import { digest } from "../../tests/fakes/operator_samples.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor, target } from "../../tests/fakes/troubled_fleet.ts";
+} from "../../testing/fleet/memory_fleet.ts";
+import { digest } from "../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import {
+  addDevices,
+  addRun,
+  conditionSince,
+  MINUTE_MS,
+  silentFor,
+  target,
+} from "../../testing/fleet/troubled_fleet.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
 import { releaseState } from "../kinds/agent_release.ts";
 import { deploymentState } from "../kinds/fleet_deployment.ts";

@@ -9,10 +9,17 @@ import {
   sampleDeviceStatus,
   sampleHeartbeat,
   sampleReleaseStatus,
-} from "../../tests/fakes/memory_fleet.ts";
-import { digest } from "../../tests/fakes/operator_samples.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor, target } from "../../tests/fakes/troubled_fleet.ts";
+} from "../../testing/fleet/memory_fleet.ts";
+import { digest } from "../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import {
+  addDevices,
+  addRun,
+  conditionSince,
+  MINUTE_MS,
+  silentFor,
+  target,
+} from "../../testing/fleet/troubled_fleet.ts";
 import { FleetView } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";

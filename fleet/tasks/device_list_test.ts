@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { TaskRunStatus } from "../../contracts/task_run.ts";
 import { planDocuments } from "./plan.ts";
-import { taskRun } from "../../tests/fakes/task_samples.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
 import { targetsOfRun } from "./device_list.ts";
 
 Deno.test("targetsOfRun() falls back on the released count once the intents have expired", () => {

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
-import { planManifest } from "../../tests/golden/task_documents.ts";
-import { taskRun, waveCounts } from "../../tests/fakes/task_samples.ts";
+import { planManifest } from "../../testing/samples/task_documents.ts";
+import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
 import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./history.ts";
 import { nextRunStatus } from "./run_state.ts";
 

@@ -3,8 +3,8 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
 import { taskLeftOut, taskPlanManifest } from "../../contracts/task_run.ts";
-import { taskRun } from "../../tests/fakes/task_samples.ts";
-import { runId } from "../../tests/golden/task_documents.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
+import { runId } from "../../testing/samples/task_documents.ts";
 import {
   leftOutDevices,
   leftOutDocuments,

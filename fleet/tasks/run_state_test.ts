@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { type TaskRunPhase, taskRunStatus } from "../../contracts/task_run.ts";
-import { taskRun, waveCounts } from "../../tests/fakes/task_samples.ts";
-import { planManifest } from "../../tests/golden/task_documents.ts";
+import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
+import { planManifest } from "../../testing/samples/task_documents.ts";
 import {
   decidePlanning,
   decideRun,

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { runId, systemFailed, systemSucceeded } from "../../tests/golden/task_documents.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import { runId, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import { isCapable, knownCapabilities, TargetCollector, targetRole, taskTargetState } from "./targets.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { OCI_INDEX_TYPE } from "../../contracts/oci_artifact.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { plainPaint } from "../render/terminal.ts";
 import type { Inspection } from "./inspect_artifact.ts";
 import { pushPlan } from "./push_plan.ts";

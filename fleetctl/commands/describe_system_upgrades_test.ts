@@ -3,11 +3,11 @@ import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../contracts
 import { SYSTEM_UPGRADES_LISTED_MAX } from "../../contracts/limits.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { planDocuments } from "../../fleet/tasks/plan.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../tests/fakes/scripted_system.ts";
-import { taskRun } from "../../tests/fakes/task_samples.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/fleet/scripted_system.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { describeCommand } from "./describe.ts";
 
 const uidOf = (index: number) => `00000000-0000-4000-8000-${String(index).padStart(12, "0")}`;

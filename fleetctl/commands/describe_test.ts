@@ -6,9 +6,9 @@ import {
   sampleDeviceStatus,
   sampleHeartbeat,
   sampleReleaseStatus,
-} from "../../tests/fakes/memory_fleet.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+} from "../../testing/fleet/memory_fleet.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { describeCommand } from "./describe.ts";
 
 const ATTEMPT = "00000000-0000-4000-8000-0000000000a1";

@@ -1,10 +1,10 @@
 import { assertEquals, assertFalse, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { alarmKey } from "../../fleet/access/alarms.ts";
-import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { EXIT } from "../errors.ts";
 
 Deno.test("lists take kubectl's output options", async () => {

@@ -2,10 +2,10 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { historyFilter, rolloutHistoryKey } from "../../contracts/history.ts";
 import { RolloutSnapshot } from "../../fleet/history/rollouts.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 function runAs(fleet: MemoryFleet, variables: Record<string, string>, line: string, name = "agent") {

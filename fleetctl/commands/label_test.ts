@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { LABELS_MAX } from "../../contracts/limits.ts";
-import { MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { EXIT } from "../errors.ts";
 
 async function sampleFleet(): Promise<MemoryFleet> {

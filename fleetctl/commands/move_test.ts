@@ -2,9 +2,9 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { activateStore } from "../../fleet/stores/active_store.ts";
-import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
+import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { EXIT } from "../errors.ts";
 
 async function exported() {

@@ -1,10 +1,10 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
-import { bytesOf } from "../../tests/fakes/agent_samples.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { bytesOf } from "../../testing/samples/agent_samples.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 const NAME = "agent-1-1";

@@ -7,8 +7,8 @@ import { kebab } from "../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
 import { changeRelease } from "./release.ts";
 

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { planSchedule } from "../../fleet/schedules/schedule_plan.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 const guide = await Deno.readTextFile(new URL("../../docs/fleetctl/schedules.md", import.meta.url));

@@ -2,10 +2,10 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { FINDING_CODES } from "../../fleet/status/finding.ts";
-import { MemoryFleet, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { addDevices, addRun, silentFor, target } from "../../tests/fakes/troubled_fleet.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { MemoryFleet, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { parseLine, runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { addDevices, addRun, silentFor, target } from "../../testing/fleet/troubled_fleet.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 Deno.test("status explains a bad night, and exits with its own code", async () => {

@@ -4,12 +4,18 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../tests/fakes/scripted_system.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
-import { historyRecord } from "../../tests/golden/task_documents.ts";
+import {
+  ago,
+  FLEET_NOW_MS,
+  MemoryFleet,
+  sampleDeviceStatus,
+  sampleHeartbeat,
+} from "../../testing/fleet/memory_fleet.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/fleet/scripted_system.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
+import { historyRecord } from "../../testing/samples/task_documents.ts";
 import { previewRun } from "./changes/task_preview.ts";
 import { applyCommand, readManifests } from "./apply.ts";
 import { describeCommand } from "./describe.ts";

@@ -1,8 +1,8 @@
 import { assert, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { ago, MemoryFleet, sampleDeviceStatus } from "../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
 
 const signed = (signature: string) => `https://files.example/agent?X-Amz-Signature=${signature}`;
 

@@ -1,10 +1,10 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { Condition } from "../../contracts/resource.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../tests/fakes/memory_fleet.ts";
-import { parseLine, runLine } from "../../tests/fakes/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { endedStatus, runSpec } from "../../tests/fakes/task_samples.ts";
-import { waitUntil } from "../../tests/nats/wait_until.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { parseLine, runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { endedStatus, runSpec } from "../../testing/samples/task_samples.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { EXIT } from "../errors.ts";
 
 function ready(status: Condition["status"]): Condition[] {

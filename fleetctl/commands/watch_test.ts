@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import type { Labels } from "../../fleet/kinds/kind.ts";
-import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
-import { assertGolden } from "../../tests/golden/golden.ts";
+import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import type { OutputFormat } from "../render/output.ts";
 import { watchCommand } from "./watch.ts";
 

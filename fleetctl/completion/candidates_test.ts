@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import { MemoryFleet } from "../../tests/fakes/memory_fleet.ts";
-import { memoryWorld } from "../../tests/fakes/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../tests/fakes/memory_terminal.ts";
+import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { memoryWorld } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import type { FleetctlWorld } from "../commands/runner.ts";
 import { runFleetctl } from "../run_fleetctl.ts";
 

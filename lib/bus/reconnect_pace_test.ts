@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { RECONNECT_SPREAD_MAX_MS } from "../../contracts/limits.ts";
-import { seededRandom } from "../../tests/fakes/seeded_random.ts";
+import { seededRandom } from "../../testing/seeded_random.ts";
 import { ReconnectPace } from "./reconnect_pace.ts";
 
 const BACKOFF = { minMs: 500, maxMs: 30_000, random: () => 1 };

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { silentLogger as log } from "../../lib/log.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { CALLOUT_BOUNDS as bounds } from "./config.ts";
 import { IssuerKeys, type KeySet, keySet } from "./issuer_keys.ts";
 

@@ -10,10 +10,10 @@ import {
 } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
-import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
-import { runSpec } from "../../tests/fakes/task_samples.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { DeploymentCache } from "../deployments/deployment_cache.ts";
 import { FleetCache } from "../devices/fleet_cache.ts";
 import { Sweeper, type SweeperContext } from "./sweeper.ts";

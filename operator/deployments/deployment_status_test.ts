@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
-import { deployment } from "../../tests/fakes/operator_samples.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployments.ts";
 
 const NOW_MS = Date.parse("2026-06-01T12:00:00.000Z");

@@ -3,8 +3,8 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
-import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
-import { deployment } from "../../tests/fakes/operator_samples.ts";
+import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "./deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 

@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { FakeOperatorContext } from "../../tests/fakes/fake_operator_context.ts";
-import { deployment } from "../../tests/fakes/operator_samples.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import type { FleetCache } from "../devices/fleet_cache.ts";
 import type { OperatorContext } from "../runtime/context.ts";
 import { DeploymentCache } from "./deployment_cache.ts";

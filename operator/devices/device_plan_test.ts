@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
+import { sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
 import { holdDocument } from "./fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";
 import { planDevice } from "./device_plan.ts";

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { type DeviceStatus, deviceStatus } from "../../contracts/device_resource.ts";
 import { type DeviceStatusFacts, nextDeviceStatus, nextQuarantined, type UpgradeReport } from "./device_plan.ts";
-import { digest } from "../../tests/fakes/operator_samples.ts";
+import { digest } from "../../testing/samples/operator_samples.ts";
 
 const NOW = Date.UTC(2026, 5, 1);
 const A1 = "00000000-0000-4000-8000-000000000001";

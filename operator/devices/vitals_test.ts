@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { AGENT_STEADY_AFTER_MS } from "../../fleet/vitals.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../tests/fakes/memory_fleet.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
 import { Interner } from "../runtime/documents.ts";
 import { type DeviceBucket, FleetCache, holdDocument } from "./fleet_cache.ts";
 import { heartbeatFacts, nextVitals } from "./vitals.ts";

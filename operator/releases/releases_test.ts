@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { agentReleaseStatus } from "../../contracts/agent_release.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
-import { release } from "../../tests/fakes/operator_samples.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
 import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
 import { nextReleaseStatus, type ReleaseStatusFacts } from "./releases.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { BrokerTime } from "./connection_keeper.ts";
 
 Deno.test("the broker's time runs on by the monotonic clock, whatever the own wall clock does", async () => {

@@ -3,8 +3,8 @@ import { FleetError } from "../../contracts/errors.ts";
 import { BROKER_CLOCK_REFRESH_MS } from "../../contracts/limits.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
-import { FakeClock, settle } from "../../tests/fakes/fake_clock.ts";
-import { MemoryBroker, type MemoryBus } from "../../tests/fakes/memory_bus.ts";
+import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
+import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";
 import { BrokerTime, ConnectionKeeper } from "./connection_keeper.ts";
 
 interface World {

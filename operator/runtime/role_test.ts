@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { MemoryBroker } from "../../tests/fakes/memory_bus.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEFAULT_BOUNDS, type OperatorConfig } from "../config.ts";
 import { ignoreOutage } from "./alarms.ts";
 import { takeRole } from "./role.ts";

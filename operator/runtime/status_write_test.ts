@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { WriteThrottle } from "./status_write.ts";
 
 Deno.test("an object may be written once per interval, each by its own time", async () => {

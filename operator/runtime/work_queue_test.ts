@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { FakeClock, settle } from "../../tests/fakes/fake_clock.ts";
+import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { WorkQueue, type WorkQueueOptions } from "./work_queue.ts";
 
 /** A queue that runs until the test ends. */

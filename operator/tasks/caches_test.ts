@@ -4,7 +4,7 @@ import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { RUN_ID, taskRun } from "../../tests/fakes/task_samples.ts";
+import { RUN_ID, taskRun } from "../../testing/samples/task_samples.ts";
 import { IntentCache, RunCache } from "./caches.ts";
 
 const OTHER = "8d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { planManifest } from "../../tests/golden/task_documents.ts";
+import { planManifest } from "../../testing/samples/task_documents.ts";
 import type { TaskResult } from "../../fleet/tasks/workload.ts";
 import { RunProgress } from "./progress.ts";
 

@@ -32,7 +32,7 @@ const PACKAGES: readonly (readonly [folder: string, packages: readonly string[]]
 ];
 
 const PROGRAM_FOLDERS = ["agent/", "updater/", "operator/", "fleetctl/"];
-const OUTER_FOLDERS = ["tests/", "demo/", "bench/", "build/"];
+const OUTER_FOLDERS = ["testing/", "tests/", "demo/", "bench/", "build/"];
 
 /** One violation for every import that a predicate finds wrong. */
 function forEachImport(
@@ -115,7 +115,7 @@ export const packagesInTheirPlace: ArchitectureRule = {
   check: (graph) =>
     forEachImport(graph, ({ path }, { target }) => {
       // Benchmarks compare with the library itself.
-      const mayUseNats = path.startsWith("tests/") || path.startsWith("bench/");
+      const mayUseNats = /^(?:testing|tests|bench)\//.test(path);
       const guarded = isProduct(path) || (!mayUseNats && target.startsWith("npm:@nats-io/"));
       if (!guarded || isTest(path) || !target.startsWith("npm:")) return null;
       const allowed = PACKAGES.flatMap(([folder, packages]) => path.startsWith(folder) ? packages : []);

@@ -27,7 +27,7 @@ const CASES: readonly Case[] = [
     good: [
       file("contracts/a.ts", ["contracts/b.ts"]),
       file("contracts/digest.ts", ["node:crypto"]),
-      file("contracts/a_test.ts", ["tests/assert/mod.ts", "node:fs"]),
+      file("contracts/a_test.ts", ["testing/assert/mod.ts", "node:fs"]),
     ],
   },
   {
@@ -37,7 +37,7 @@ const CASES: readonly Case[] = [
       file("lib/log.ts", ["npm:yaml"]),
       file("lib/log.ts", ["lib/bus/kv.ts"]),
       file("lib/bus/kv.ts", ["operator/main.ts"]),
-      file("lib/bus/kv.ts", ["tests/fakes/memory_bus.ts"]),
+      file("lib/bus/kv.ts", ["testing/fakes/memory_bus.ts"]),
     ],
     good: [
       file("lib/log.ts", ["contracts/limits.ts", "lib/deadline.ts", "node:fs"]),
@@ -128,13 +128,13 @@ const CASES: readonly Case[] = [
   {
     rule: imports.productKnowsNoOuterFolder,
     bad: [
-      file("lib/a.ts", ["tests/assert/mod.ts"]),
+      file("lib/a.ts", ["testing/assert/mod.ts"]),
       file("agent/a.ts", ["demo/main.ts"]),
       file("updater/a.ts", ["bench/main.ts"]),
       file("operator/a.ts", ["build/programs.ts"]),
       file("mod.ts", ["lib/a_test.ts"]),
     ],
-    good: [file("lib/a_test.ts", ["tests/assert/mod.ts"]), file("demo/main.ts", ["build/programs.ts"])],
+    good: [file("lib/a_test.ts", ["testing/assert/mod.ts"]), file("demo/main.ts", ["build/programs.ts"])],
   },
   {
     rule: imports.noImportCycles,

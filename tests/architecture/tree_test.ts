@@ -10,10 +10,10 @@ const graph = await loadGraph(join(fileURLToPath(import.meta.url), "..", "..", "
 Deno.test("the graph has this file and what it imports", () => {
   const self = graph.find((file) => file.path === "tests/architecture/tree_test.ts");
   const targets = self?.imports.map((edge) => edge.target) ?? [];
-  for (const target of ["tests/assert/mod.ts", "node:path", "tests/architecture/text_rules.ts"]) {
+  for (const target of ["testing/assert/mod.ts", "node:path", "tests/architecture/text_rules.ts"]) {
     assert(targets.includes(target), target);
   }
-  const assertModule = graph.find((file) => file.path === "tests/assert/mod.ts");
+  const assertModule = graph.find((file) => file.path === "testing/assert/mod.ts");
   assertEquals(assertModule?.imports, [{ specifier: "node:assert", target: "node:assert" }]);
 });
 

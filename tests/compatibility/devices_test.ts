@@ -1,8 +1,8 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
 import { assertEquals, assertGreater } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
-import { startChild } from "../fleet/child_process.ts";
-import type { FleetDevice } from "../fleet/fleet_device.ts";
+import { startChild } from "../../testing/fleet/child_process.ts";
+import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 

@@ -5,12 +5,12 @@ import { assertEquals } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
 import { refusedStatus } from "../../operator/runtime/refusals.ts";
-import { deployment, release } from "../fakes/operator_samples.ts";
-import { runSpec } from "../fakes/task_samples.ts";
+import { deployment, release } from "../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { clusterFleet, manifest, WAIT_MS } from "../integration/kubernetes/cluster_fleet.ts";
-import { ApiServer, missingApiServer } from "../kubernetes/api_server.ts";
-import { sampleOf } from "../kubernetes/corpus.ts";
-import { installCrds } from "../kubernetes/fleet_namespace.ts";
+import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
+import { sampleOf } from "../../testing/samples/resource_corpus.ts";
+import { installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";
 import { importFrom, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
 
 testWithRelease("it reads the initial status of every kind, and that of an unreadable resource", async (earlier) => {

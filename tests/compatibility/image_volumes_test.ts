@@ -1,6 +1,6 @@
 /** The anonymous volume of a container that an earlier agent created. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
-import { IMAGE } from "../fakes/workload_samples.ts";
+import { IMAGE } from "../../testing/samples/workload_samples.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet } from "./mixed_fleet.ts";
 

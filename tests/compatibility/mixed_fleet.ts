@@ -9,15 +9,15 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { serveEngine } from "../fakes/engine_socket.ts";
-import { FakeEngine } from "../fakes/fake_engine.ts";
-import { untilReported } from "../fakes/reported_deployments.ts";
-import { type AgentBuild, buildAgent } from "../fleet/agent_builds.ts";
-import { Fleet, type FleetOptions } from "../fleet/fleet.ts";
-import type { DeviceSetup } from "../fleet/fleet_device.ts";
-import { FleetOperator } from "../fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { serveEngine } from "../../testing/fakes/engine_socket.ts";
+import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
+import { untilReported } from "../../testing/samples/reported_deployments.ts";
+import { type AgentBuild, buildAgent } from "../../testing/fleet/agent_builds.ts";
+import { Fleet, type FleetOptions } from "../../testing/fleet/fleet.ts";
+import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 
 /** The container of the fleet's deployment. */
 const IMAGE = "localhost/app:1";

@@ -5,17 +5,17 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { republishes } from "../../lib/bus/republish.ts";
-import { ScriptedDevice } from "../fakes/scripted_device.ts";
-import { ScriptedSystem } from "../fakes/scripted_system.ts";
-import { FleetOperator } from "../fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
+import { ScriptedDevice } from "../../testing/fleet/scripted_device.ts";
+import { ScriptedSystem } from "../../testing/fleet/scripted_system.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
 import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 
 /** A fleet with the rights and the operator of the earlier release, which runs, today's, which does not yet, and `fleetctl` of both releases. */
 async function startFleet({ programs, source }: EarlierRelease, deviceIds: readonly string[]) {
   // Who runs a fleet gives devices their rights once, and again when a release needs others.
-  const { fleetAccountsConfig: accounts }: typeof import("../nats/server_config.ts") = await import(
+  const { fleetAccountsConfig: accounts }: typeof import("../../testing/servers/nats/server_config.ts") = await import(
     pathToFileURL(`${source}/tests/nats/server_config.ts`).href
   );
   const devices = Object.fromEntries(deviceIds.map((id) => [id, {}]));

@@ -9,11 +9,11 @@ import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
-import { buildAgent } from "../fleet/agent_builds.ts";
-import { Fleet } from "../fleet/fleet.ts";
-import { FleetDevice } from "../fleet/fleet_device.ts";
-import { FleetOperator } from "../fleet/fleet_operator.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
+import { buildAgent } from "../../testing/fleet/agent_builds.ts";
+import { Fleet } from "../../testing/fleet/fleet.ts";
+import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
 import {
   bootAgain,
   liveOnMachine,

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
-import { WIRE_SAMPLES, type WireSample } from "../golden/wire_samples.ts";
+import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
 import { testWithRelease } from "./earlier_release.ts";
 
 async function samplesOf(source: string): Promise<ReadonlyMap<string, WireSample>> {

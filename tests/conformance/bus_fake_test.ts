@@ -2,7 +2,7 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { MemoryBroker } from "../fakes/memory_bus.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { testBus } from "./bus.ts";
 import { bytes, text } from "./bus_world.ts";
 import { openMemoryBusWorld } from "./memory_bus_world.ts";

@@ -1,6 +1,6 @@
 import { PodmanEngine } from "../../agent/podman/podman_engine.ts";
-import { serveEngine } from "../fakes/engine_socket.ts";
-import { FakeEngine } from "../fakes/fake_engine.ts";
+import { serveEngine } from "../../testing/fakes/engine_socket.ts";
+import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 import { ENGINE_SUITE, type EngineWorld } from "./container_engine.ts";
 
 function fakeWorld(engine = new FakeEngine()): EngineWorld {

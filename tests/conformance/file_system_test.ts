@@ -1,6 +1,6 @@
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { FaultyFileSystem } from "../fakes/faulty_file_system.ts";
-import { MemoryFileSystem } from "../fakes/memory_file_system.ts";
+import { FaultyFileSystem } from "../../testing/fakes/faulty_file_system.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { fileSystemConformance } from "./file_system.ts";
 
 fileSystemConformance("the real file system", async () => {

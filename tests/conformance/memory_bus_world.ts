@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { MemoryBroker } from "../fakes/memory_bus.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import type { BusWorld } from "./bus_world.ts";
 
 /** Makes a broker and connects to it. */

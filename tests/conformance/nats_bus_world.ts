@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { startNatsServer } from "../nats/nats_server.ts";
-import { openTestBus } from "../nats/test_bus.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
+import { openTestBus } from "../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import type { BusWorld } from "./bus_world.ts";
 
 /** Starts a server and connects to it. */

@@ -1,5 +1,5 @@
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
-import { MemoryBroker } from "../fakes/memory_bus.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { testResourceStore } from "./resource_store.ts";
 import { embeddedWorld } from "./resource_store_world.ts";
 

@@ -2,9 +2,9 @@ import { LABELS_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../fleet/stores/kubernetes/store.ts";
-import type { ApiServer } from "../kubernetes/api_server.ts";
-import { adminLogin, installCrds } from "../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../kubernetes/shared_server.ts";
+import type { ApiServer } from "../../testing/servers/kubernetes/api_server.ts";
+import { adminLogin, installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../testing/servers/kubernetes/shared_server.ts";
 import { testResourceStore } from "./resource_store.ts";
 
 testResourceStore("Kubernetes store", async (server: ApiServer) => {

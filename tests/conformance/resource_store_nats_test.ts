@@ -1,6 +1,6 @@
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
-import { startNatsServer } from "../nats/nats_server.ts";
+import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { testResourceStore } from "./resource_store.ts";
 import { embeddedWorld } from "./resource_store_world.ts";
 

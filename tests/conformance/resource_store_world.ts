@@ -11,7 +11,7 @@ import type { ResourceStore, StoreWrite } from "../../fleet/stores/port.ts";
 import { resourceKey } from "../../fleet/stores/resource_document.ts";
 import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import { release } from "../fakes/operator_samples.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
 
 export const SPEC = release({ name: "stable" }).spec;
 

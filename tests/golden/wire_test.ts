@@ -8,8 +8,8 @@ import { assert, assertEquals } from "@std/assert";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { assertGolden } from "./golden.ts";
-import { WIRE_SAMPLES, type WireSample } from "./wire_samples.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
+import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
 
 const DIRECTORY = new URL("./wire/", import.meta.url);
 

@@ -6,8 +6,8 @@
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { Fleet } from "../fleet/fleet.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { Fleet } from "../../testing/fleet/fleet.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { LabDevice } from "./lab_device.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { LAB_SYSTEMS, type LabSystem } from "./lab_image.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 import type { AgentCommand } from "../../updater/services/agent_command.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "./device.ts";
 import { CONTAINER_STORAGE, imagePath, type LabSystem } from "./lab_image.ts";
 import { CONNECT_DEVICE, GATEWAY } from "./lab_network.ts";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { FleetctlProgram } from "../fleet/fleetctl_program.ts";
-import { FleetOperator } from "../fleet/fleet_operator.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";
 
 export const GROUP = "lab";

@@ -5,7 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import type { LabSystem } from "./lab_image.ts";
 import { removeRunFolder } from "./run_folder.ts";
 

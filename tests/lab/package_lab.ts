@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { buildDebianPackages } from "../../build/debian_packages.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { type LabFleet, UPDATER } from "./lab_fleet.ts";
 import { type Fleetctl, GROUP, runEnd, withOperator } from "./lab_operator.ts";
 import { type LabReleaseOptions, makeLabRelease } from "./lab_release.ts";

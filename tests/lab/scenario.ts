@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet, type LabFleetOptions, UPDATER } from "./lab_fleet.ts";
 import type { LabSystem } from "./lab_image.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { CALM, testServiceManager } from "../conformance/service_manager.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { LAB_SYSTEMS } from "./lab_image.ts";
 import { labProblem } from "./lab_machine.ts";
 import { createSystemdSubject, SharedDevice } from "./systemd_subject.ts";

@@ -16,7 +16,7 @@ import {
   type SystemUpgradeStatus,
   systemUpgradeStatus,
 } from "../../contracts/system_upgrade.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { AptRepository, type LabPackage } from "./apt_repository.ts";
 import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";
 

@@ -9,7 +9,7 @@ import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
 import { runProgram } from "../lab/run_program.ts";
-import { waitUntil } from "../nats/wait_until.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { machineCommand, type VmBoot } from "./vm_hardware.ts";
 import { GUEST_PORTS, SHARED_FOLDER, vmImage } from "./vm_image.ts";
 import { bridgeSocket, freePort, runScript, sendFiles, shellQuote } from "./vm_wires.ts";

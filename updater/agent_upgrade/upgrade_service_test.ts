@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../contracts/digest.ts";
-import { SAMPLE_RECORDS, sampleAttempt } from "../../tests/fakes/upgrade_samples.ts";
+import { SAMPLE_RECORDS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
 import { type AdmissionFacts, admit } from "./upgrade_service.ts";
 import { EMPTY_RECORD, type UpdaterRecord } from "./journal.ts";
 

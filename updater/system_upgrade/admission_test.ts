@@ -12,7 +12,7 @@ import {
   runUid,
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
-} from "../../tests/fakes/ledger_samples.ts";
+} from "../../testing/samples/ledger_samples.ts";
 import { admitUpgrade, clockProblem, hasExpired, type UpgradeAdmissionFacts } from "./admission.ts";
 import { EMPTY_LEDGER, type Ledger } from "./ledger.ts";
 

@@ -2,8 +2,8 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { REBOOT_RETRY_WINDOW_MS, REBOOT_UNDER_WAY_MS, SYSTEM_TOOL_OUTPUT_MAX_BYTES } from "../../contracts/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { FakeClock } from "../../tests/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../tests/fakes/memory_file_system.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import type { ToolRun } from "../services/systemd/system_tool.ts";
 import { LinuxHost, parseInhibitors } from "./linux_host.ts";
 

@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { errnoError } from "../../lib/durable/file_system.ts";
-import { NO_FALLBACK } from "../../tests/fakes/ledger_samples.ts";
+import { NO_FALLBACK } from "../../testing/samples/ledger_samples.ts";
 import type { UpgradePlan } from "./apt/parse_output.ts";
 import { executeStep } from "./machine.ts";
 import type { BootFallback, PackageState } from "./ports.ts";

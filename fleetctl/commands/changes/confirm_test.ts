@@ -1,9 +1,9 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { MemoryFleet, sampleDeviceStatus } from "../../../tests/fakes/memory_fleet.ts";
-import { runLine } from "../../../tests/fakes/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../../tests/fakes/memory_terminal.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { deleteCommand } from "../delete.ts";
 import { changeReleaseCommand, type ReleaseChange } from "../release.ts";
 

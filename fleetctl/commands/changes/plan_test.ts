@@ -3,7 +3,7 @@ import type { AgentRelease } from "../../../contracts/agent_release.ts";
 import type { Device } from "../../../contracts/device_resource.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { release } from "../../../tests/fakes/operator_samples.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
 import type { InputOf, ReleaseInput } from "../../manifest/decode_manifest.ts";
 import { fieldChangeText } from "../../../fleet/display/field_changes.ts";
 import { planApply } from "./plan.ts";

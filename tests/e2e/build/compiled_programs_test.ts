@@ -13,10 +13,10 @@ import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
-import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../fleet/fleet.ts";
-import { FleetDevice } from "../../fleet/fleet_device.ts";
+import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
+import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../lab/lab_toolchain.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;
 const DEVICE_ID = "device-1";

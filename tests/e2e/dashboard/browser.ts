@@ -4,7 +4,7 @@
  * @module
  */
 import { type Browser, chromium, type Page } from "playwright-core";
-import { findProgram } from "../../../bench/find_program.ts";
+import { findProgram } from "../../../testing/find_program.ts";
 
 const CHROMIUM = Deno.env.get("HARMONY_CHROMIUM") ||
   ["chromium", "chromium-browser", "google-chrome"].map((name) => findProgram(name)).find(Boolean);

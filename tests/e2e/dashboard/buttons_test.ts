@@ -4,10 +4,10 @@ import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
-import { sampleDeviceStatus } from "../../fakes/memory_fleet.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
+import { sampleDeviceStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { OperatorWorld } from "../../integration/operator/operator_world.ts";
-import { startControlPlane } from "../../nats/control_plane.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./dashboard_world.ts";
 

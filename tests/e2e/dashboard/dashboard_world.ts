@@ -5,8 +5,8 @@
  */
 import { buildScript } from "../../../build/script_form.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { type RunningDashboard, startDashboard } from "../../fleet/fleetctl_program.ts";
-import type { ControlPlane } from "../../nats/control_plane.ts";
+import { type RunningDashboard, startDashboard } from "../../../testing/fleet/fleetctl_program.ts";
+import type { ControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { BadNight } from "./bad_night.ts";
 
 /** Breaks out of text, attributes and raw-text elements alike, if anything fails to escape it. */

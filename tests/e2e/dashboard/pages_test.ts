@@ -5,9 +5,9 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import { startControlPlane } from "../../nats/control_plane.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, storeBadNight, teamDashboard } from "./dashboard_world.ts";
 

@@ -2,10 +2,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { release } from "../../fakes/operator_samples.ts";
-import { findServer } from "../../integration/artifacts/servers/find_server.ts";
-import { startServerProcess } from "../../integration/artifacts/servers/server_process.ts";
-import { startControlPlane } from "../../nats/control_plane.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
+import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
+import { startServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
 import { storeBadNight, teamDashboard } from "./dashboard_world.ts";
 

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { missingApiServer } from "../../kubernetes/api_server.ts";
+import { missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { DemoProcess } from "./demo_process.ts";
 
 const IDS = ["device-1", "device-2", "device-3", "device-4", "device-5"];

@@ -2,8 +2,8 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { sourcePaths } from "../../../build/source_tree.ts";
-import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { firstInstall, InstallWorld } from "./install_world.ts";
 
 interface Served {

@@ -3,10 +3,10 @@
  *
  * @module
  */
-import { findProgram } from "../../../bench/find_program.ts";
-import { startChild } from "../../fleet/child_process.ts";
-import { freePort } from "../../nats/control_plane.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { findProgram } from "../../../testing/find_program.ts";
+import { startChild } from "../../../testing/fleet/child_process.ts";
+import { freePort } from "../../../testing/servers/nats/control_plane.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const ARCHIVE = Deno.env.get("HARMONY_KEYCLOAK");
 const PASSWORD = "password";

@@ -2,15 +2,15 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
-import { missingProgram } from "../../../bench/find_program.ts";
+import { missingProgram } from "../../../testing/find_program.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import config from "../../../deno.json" with { type: "json" };
-import { startChild } from "../../fleet/child_process.ts";
-import { Fleet } from "../../fleet/fleet.ts";
-import { FleetOperator } from "../../fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../fleet/fleetctl_program.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { startChild } from "../../../testing/fleet/child_process.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { FleetOperator } from "../../../testing/fleet/fleet_operator.ts";
+import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { Workspace } from "./workspace.ts";
 
 const WAIT_MS = 120_000;

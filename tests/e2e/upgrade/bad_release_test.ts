@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../../contracts/agent_upgrade.ts";
-import type { AgentBuild } from "../../fleet/agent_builds.ts";
-import { Fleet } from "../../fleet/fleet.ts";
+import type { AgentBuild } from "../../../testing/fleet/agent_builds.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
 
 interface BadRelease {
   readonly name: string;

@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { Fleet } from "../../fleet/fleet.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
 
 Deno.test("an intent upgrades a device: fetched, probed, switched, committed, and complete in NATS", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { type AgentUpgradeAttempt, isTerminalPhase, type UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { report } from "../../fakes/report.ts";
-import { Fleet } from "../../fleet/fleet.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { report } from "../../../testing/samples/report.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** Kills in one run. */
 const KILLS = 12;

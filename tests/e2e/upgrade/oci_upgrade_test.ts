@@ -1,13 +1,13 @@
 /** A whole upgrade through a real registry: pushed by fleetctl, fetched by the updater, by tag and by digest. */
 import { assert, assertEquals } from "@std/assert";
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../../contracts/device.ts";
-import { startDockerRegistry } from "../../integration/artifacts/servers/docker_registry.ts";
-import { testWith } from "../../integration/artifacts/servers/find_server.ts";
-import { startTokenService } from "../../integration/artifacts/servers/token_service.ts";
-import { buildAgent } from "../../fleet/agent_builds.ts";
-import { Fleet } from "../../fleet/fleet.ts";
-import { FleetctlProgram } from "../../fleet/fleetctl_program.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
+import { startTokenService } from "../../../testing/servers/artifacts/token_service.ts";
+import { buildAgent } from "../../../testing/fleet/agent_builds.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 testWith("docker-registry", "a device upgrades from a registry: by tag, then by digest", async (program) => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { type AgentUpgradeAttempt, isTerminalPhase, type UpgradePhase } from "../../../contracts/agent_upgrade.ts";
-import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../fleet/fleet.ts";
-import type { FleetDevice } from "../../fleet/fleet_device.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
+import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** The bounds of starts and stops, scaled down together: an outage that outlasts all of them is then one of seconds. */
 const AGENT_BOUNDS = { ...FAST_AGENT, natsConnectTimeoutMs: 500, natsRetryWindowMs: 1_500, natsReconnectMaxMs: 200 };

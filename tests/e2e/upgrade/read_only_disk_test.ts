@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
-import { Fleet } from "../../fleet/fleet.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { testReadOnly, withReadOnly } from "../../integration/lib/read_only_mount.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 async function heartbeat(fleet: Fleet, deviceId: string): Promise<string> {
   const entry = await (await fleet.bus.bucket(BUCKETS.deviceHeartbeat)).get(deviceKey(deviceId));

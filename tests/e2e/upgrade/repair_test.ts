@@ -6,11 +6,11 @@ import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
-import { Fleet } from "../../fleet/fleet.ts";
-import type { FleetDevice } from "../../fleet/fleet_device.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { OperatorWorld } from "../../integration/operator/operator_world.ts";
-import { openTestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 interface Run {
   readonly code: number;

@@ -18,12 +18,12 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { createLogger, type Logger } from "../../../lib/log.ts";
-import { bytesOf, DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FakeNotifier } from "../../fakes/fake_notifier.ts";
-import { sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
-import { MemoryBroker, type MemoryBus } from "../../fakes/memory_bus.ts";
-import { ScriptedUpdater } from "../../fakes/scripted_updater.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
+import { sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
+import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
+import { ScriptedUpdater } from "../../../testing/fleet/scripted_updater.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** Bounds that make a test short and leave a loaded machine room. */
 export const SHORT_BOUNDS = {

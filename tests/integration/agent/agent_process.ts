@@ -14,12 +14,12 @@ import { managedPaths } from "../../../contracts/managed_paths.ts";
 import type { BusAdmin } from "../../../lib/bus/port.ts";
 import type { Notification } from "../../../lib/systemd/notification.ts";
 import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify.ts";
-import { bytesOf, DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FakeUpdater } from "../../fakes/fake_updater.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
-import { fleetAccountsConfig } from "../../nats/server_config.ts";
-import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FakeUpdater } from "../../../testing/fakes/fake_updater.ts";
+import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const MAIN = new URL("../../../agent/main.ts", import.meta.url).pathname;
 /** Login of the operator. */

@@ -3,8 +3,8 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
 import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
-import { attemptOf, DEVICE_ID, uuidOf } from "../../fakes/agent_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { attemptOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { brokerConfig, DEVICE_PASSWORD, ProcessFixture } from "./agent_process.ts";
 
 function report(output: string) {

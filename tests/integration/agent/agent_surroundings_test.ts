@@ -2,9 +2,9 @@ import { X509Certificate } from "node:crypto";
 import { assert, assertEquals } from "@std/assert";
 import { credentialsExpireAt } from "../../../agent/reporting/vitals.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
-import { tlsConfig } from "../../nats/server_config.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { brokerConfig, ProcessFixture } from "./agent_process.ts";
 
 Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =>

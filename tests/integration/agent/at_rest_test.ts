@@ -1,8 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { streamName } from "../../../contracts/subjects.ts";
-import { DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { ProcessFixture } from "./agent_process.ts";
 
 Deno.test("agent process: at rest it holds no consumer and sends only heartbeats", () =>

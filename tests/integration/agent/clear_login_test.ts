@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { CLEAR_LOGIN } from "../../../lib/bus/clear_login.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
 Deno.test("agent: an unencrypted login is reported in heartbeats while it lasts, and logged on each connection", () =>

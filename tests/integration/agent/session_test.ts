@@ -6,9 +6,9 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
-import { attemptOf, bytesOf, DEVICE_ID, uuidOf } from "../../fakes/agent_samples.ts";
-import { runUid } from "../../fakes/ledger_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { attemptOf, bytesOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { runUid } from "../../../testing/samples/ledger_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
 async function whileReady(fixture: AgentFixture, ports: Partial<AgentPorts>, test: () => Promise<unknown>) {

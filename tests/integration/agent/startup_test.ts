@@ -9,9 +9,9 @@ import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
-import { attemptOf, bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../fakes/agent_samples.ts";
-import { FakeNotifier } from "../../fakes/fake_notifier.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { attemptOf, bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture, type AgentLife } from "./agent_fixture.ts";
 
 /** The steps that STATUS named, each once, in order. */

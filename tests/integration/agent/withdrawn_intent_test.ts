@@ -3,14 +3,14 @@ import { assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { attemptOf, bytesOf, DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FakeLedger } from "../../fakes/fake_ledger.ts";
-import { runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
-import { ScriptedUpdater } from "../../fakes/scripted_updater.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { fleetAccountsConfig } from "../../nats/server_config.ts";
-import { openTestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { attemptOf, bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";
+import { runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
+import { ScriptedUpdater } from "../../../testing/fleet/scripted_updater.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
 /** The reconnect races with the deletion event, so a single round may miss the bug. */

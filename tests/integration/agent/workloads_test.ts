@@ -2,12 +2,12 @@
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
 import { StartupError } from "../../../agent/startup/readiness.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
-import { uuidOf } from "../../fakes/agent_samples.ts";
-import { DesiredStateWriter } from "../../fakes/desired_state_writer.ts";
-import { FakeEngine } from "../../fakes/fake_engine.ts";
-import { untilReported } from "../../fakes/reported_deployments.ts";
-import { containerOf, entryDocument, IMAGE } from "../../fakes/workload_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
+import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { containerOf, entryDocument, IMAGE } from "../../../testing/samples/workload_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture } from "./agent_fixture.ts";
 
 interface Setting {

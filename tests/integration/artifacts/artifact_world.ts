@@ -11,9 +11,9 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { artifactFetcher } from "../../../lib/fetch/fetcher.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import { prepareCandidate } from "../../../updater/agent_upgrade/candidate.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
-import { seededRandom } from "../../fakes/seeded_random.ts";
-import { createTestAuthority, type TestAuthority } from "../../tls/test_authority.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import { seededRandom } from "../../../testing/seeded_random.ts";
+import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 /** Waits that do not keep a test waiting. */
 export const QUICK: FetchBounds = { resumeMinMs: 1, resumeMaxMs: 5 };

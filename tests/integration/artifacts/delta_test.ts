@@ -4,17 +4,22 @@ import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { referrersTag } from "../../../lib/oci/registry_session.ts";
-import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
+import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { withArtifactWorld } from "./artifact_world.ts";
 import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_world.ts";
 import { programBytes, withRegistry } from "./registry_world.ts";
-import { startFaultProxy } from "./servers/fault_proxy.ts";
-import { testWith } from "./servers/find_server.ts";
-import { startNginx } from "./servers/nginx_server.ts";
-import { indexOver, manifestOver, ranged, startScriptedRegistry } from "./servers/scripted_registry.ts";
+import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
+import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
+import {
+  indexOver,
+  manifestOver,
+  ranged,
+  startScriptedRegistry,
+} from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
   ...[408, 500, 502].map(status),

@@ -7,11 +7,15 @@ import { assertEquals } from "@std/assert";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE } from "../../../lib/fetch/block_index.ts";
-import { INDEX, MISSING_BYTES, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
+import { INDEX, MISSING_BYTES, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { type ArtifactWorld, forget, install, type InstallOptions, withArtifactWorld } from "./artifact_world.ts";
-import { indexOver, manifestOver, type ScriptedRegistry } from "./servers/scripted_registry.ts";
+import {
+  indexOver,
+  manifestOver,
+  type ScriptedRegistry,
+} from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 export const SEED = "fleet-agent-v1.0.0";
 export const PARTIAL = `.partial-${SHA256}`;

@@ -6,12 +6,12 @@ import { assert, assertEquals } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { startArtifactHost } from "../../tls/artifact_host.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { artifactBytes, type ArtifactWorld, forget, install, withArtifactWorld } from "./artifact_world.ts";
-import { type FaultProxy, startFaultProxy } from "./servers/fault_proxy.ts";
-import { manifestOver, startScriptedRegistry } from "./servers/scripted_registry.ts";
+import { type FaultProxy, startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
+import { manifestOver, startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const BYTES = artifactBytes(150_000);
 const SHA256 = sha256Hex(BYTES);

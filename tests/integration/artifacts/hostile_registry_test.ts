@@ -2,8 +2,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { FETCH_RESUMES_MAX, OCI_MANIFEST_MAX_BYTES } from "../../../contracts/limits.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
-import { NEW as BYTES, SHA256 } from "../../fakes/delta_samples.ts";
-import { startArtifactHost } from "../../tls/artifact_host.ts";
+import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import {
   artifactBytes,
   type ArtifactWorld,
@@ -12,7 +12,12 @@ import {
   withArtifactWorld,
 } from "./artifact_world.ts";
 import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_world.ts";
-import { indexOver, manifestOver, type ScriptedRegistry, startScriptedRegistry } from "./servers/scripted_registry.ts";
+import {
+  indexOver,
+  manifestOver,
+  type ScriptedRegistry,
+  startScriptedRegistry,
+} from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const ARCHITECTURE = Deno.build.arch === "x86_64" ? "amd64" : "arm64";
 const PLATFORM = { architecture: ARCHITECTURE, os: "linux" };

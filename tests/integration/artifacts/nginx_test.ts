@@ -1,7 +1,7 @@
 /** A real nginx: what it does by itself, what it is told to do, and what a proxy before it does to its connections. */
 import { assert, assertEquals } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
-import { startArtifactHost } from "../../tls/artifact_host.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import {
   artifactBytes,
   type ArtifactWorld,
@@ -10,9 +10,9 @@ import {
   type InstallOptions,
   withArtifactWorld,
 } from "./artifact_world.ts";
-import { testWith } from "./servers/find_server.ts";
-import { startNginx } from "./servers/nginx_server.ts";
-import type { ServerProcess } from "./servers/server_process.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
+import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
+import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 
 const BYTES = artifactBytes(700_000);
 const SHA256 = sha256Hex(BYTES);

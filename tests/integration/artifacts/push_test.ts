@@ -6,7 +6,7 @@ import { AGENT_ARTIFACT_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { withArtifactWorld } from "./artifact_world.ts";
 import { type FleetctlRun, programBytes, runArtifactCommand } from "./registry_world.ts";
-import { UploadRegistry } from "./servers/scripted_registry.ts";
+import { UploadRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const BYTES = programBytes(PUSH_PIECE_BYTES + 10, "x86_64");
 const DIGEST = `sha256:${sha256Hex(BYTES)}`;

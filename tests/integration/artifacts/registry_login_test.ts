@@ -2,12 +2,17 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { FETCH_RESUMES_MAX, OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../../contracts/limits.ts";
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
-import { NEW as BYTES, SHA256 } from "../../fakes/delta_samples.ts";
-import { forwardingProxy, withProxies } from "../../tls/forwarding_proxy.ts";
+import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { type ArtifactWorld, type InstallOutcome, withArtifactWorld } from "./artifact_world.ts";
 import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_world.ts";
-import { startFaultProxy } from "./servers/fault_proxy.ts";
-import { manifestOver, ranged, type ScriptedRegistry, startScriptedRegistry } from "./servers/scripted_registry.ts";
+import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
+import {
+  manifestOver,
+  ranged,
+  type ScriptedRegistry,
+  startScriptedRegistry,
+} from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const BLOB = `/v2/agent/blobs/sha256:${SHA256}`;
 const MANIFEST = "/v2/agent/manifests/tag";

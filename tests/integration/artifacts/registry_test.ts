@@ -4,7 +4,7 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES } from "../../../contracts/limits.ts";
 import { forget, install } from "./artifact_world.ts";
 import { programBytes, type RegistryWorld, withRegistry } from "./registry_world.ts";
-import { testWith } from "./servers/find_server.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 
 const ARCH = Deno.build.arch;
 const OTHER = ARCH === "x86_64" ? "aarch64" : "x86_64";

@@ -4,11 +4,11 @@
  * @module
  */
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
-import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { artifactBytes, type ArtifactWorld, withArtifactWorld } from "./artifact_world.ts";
-import { startDockerRegistry } from "./servers/docker_registry.ts";
-import type { ServerProcess } from "./servers/server_process.ts";
-import { startTokenService, type TokenService } from "./servers/token_service.ts";
+import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
+import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
+import { startTokenService, type TokenService } from "../../../testing/servers/artifacts/token_service.ts";
 
 /** Bytes that begin as a program for an architecture does. */
 export function programBytes(sizeBytes: number, arch: "x86_64" | "aarch64", seed = 1): Uint8Array<ArrayBuffer> {

@@ -1,4 +1,4 @@
-import { testWithCluster } from "../../nats/nats_cluster.ts";
+import { testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
 import { failoverSteps } from "./failover_steps.ts";
 import { fleetSteps } from "./fleet_steps.ts";
 import { replicasSteps } from "./replicas_steps.ts";

@@ -4,9 +4,9 @@ import { CLUSTER_WATCH_HEARTBEAT_MS, WATCH_HEARTBEAT_MS } from "../../../contrac
 import { streamName } from "../../../contracts/subjects.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../nats/nats_cluster.ts";
-import type { TestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../../testing/servers/nats/nats_cluster.ts";
+import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const BUCKET = BUCKETS.deviceInfo;
 const VALUE = new Uint8Array(1);

@@ -1,9 +1,14 @@
 /** A whole operator and whole agents on three real servers. Only the updaters and container engines are fakes. */
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { FakeEngine } from "../../fakes/fake_engine.ts";
-import { containerOf, IMAGE } from "../../fakes/workload_samples.ts";
-import { type ClusterNode, eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../nats/nats_cluster.ts";
+import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
+import { containerOf, IMAGE } from "../../../testing/samples/workload_samples.ts";
+import {
+  type ClusterNode,
+  eventually,
+  NatsCluster,
+  RECOVERY_TIMEOUT_MS,
+} from "../../../testing/servers/nats/nats_cluster.ts";
 import { AgentFixture } from "../agent/agent_fixture.ts";
 import { OperatorWorld } from "../operator/operator_world.ts";
 

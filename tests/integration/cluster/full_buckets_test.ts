@@ -10,8 +10,13 @@ import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
 import { bytes, text } from "../../conformance/bus_world.ts";
-import { deployment } from "../../fakes/operator_samples.ts";
-import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS, testWithCluster } from "../../nats/nats_cluster.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
+import {
+  eventually,
+  NatsCluster,
+  RECOVERY_TIMEOUT_MS,
+  testWithCluster,
+} from "../../../testing/servers/nats/nats_cluster.ts";
 import { TEST_BOUNDS } from "../operator/operator_world.ts";
 
 const SPECS = BUCKET_SPECS.map((spec) => ({ ...spec, baseBytes: 16_000, bytesPerDevice: 1_000 }));

@@ -2,8 +2,8 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { withControlPlane } from "../../../fleet/status/control_plane_findings.ts";
 import { replicaCheck } from "../../../operator/runtime/control_plane_checks.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { eventually, NatsCluster, testWithCluster } from "../../nats/nats_cluster.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { eventually, NatsCluster, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
 
 testWithCluster("status names a server whose replica stays behind or is offline, until it has caught up", async () => {
   await using cluster = await NatsCluster.start();

@@ -7,8 +7,8 @@ import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { BucketGroupSource, deviceMatchesStore } from "../../../operator/devices/group_source.ts";
 import { WatchTaker } from "../../conformance/bus_world.ts";
-import { release } from "../../fakes/operator_samples.ts";
-import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../nats/nats_cluster.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
+import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../../testing/servers/nats/nats_cluster.ts";
 
 const bytes = (text: string) => new TextEncoder().encode(text);
 const specsOf = (...names: BucketName[]) => BUCKET_SPECS.filter(({ name }) => names.includes(name));

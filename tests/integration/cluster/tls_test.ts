@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { RECOVERY_TIMEOUT_MS, routeUrl } from "../../nats/nats_cluster.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { openTestBus } from "../../nats/test_bus.ts";
-import { startTlsNatsServer, type TlsNatsServer } from "../../nats/tls_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { RECOVERY_TIMEOUT_MS, routeUrl } from "../../../testing/servers/nats/nats_cluster.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { startTlsNatsServer, type TlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const cluster = (routes: string[]) => `cluster: ${JSON.stringify({ name: "c", listen: "127.0.0.1:-1", routes })}`;
 

@@ -9,12 +9,12 @@ import { loadConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { bytes } from "../../conformance/bus_world.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import { teamPage } from "../../fleet/team_page.ts";
-import { type ControlPlane, freePort, startControlPlane } from "../../nats/control_plane.ts";
-import { eventually, startClusterServer, testWithCluster } from "../../nats/nats_cluster.ts";
-import type { TestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { teamPage } from "../../../testing/fleet/team_page.ts";
+import { type ControlPlane, freePort, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { eventually, startClusterServer, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
+import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { OperatorWorld } from "../operator/operator_world.ts";
 import { asAdmin, fails, succeeds, tempFolder } from "./run_command.ts";
 

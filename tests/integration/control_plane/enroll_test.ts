@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { readServiceKey } from "../../../lib/identity/service_key.ts";
-import { addManagementApi, type ZitadelUser } from "../../identity/management_api.ts";
-import { startSecuredPlane } from "../../identity/secured_plane.ts";
-import { TestIssuer } from "../../identity/test_issuer.ts";
-import { type ControlPlane, startControlPlane } from "../../nats/control_plane.ts";
+import { addManagementApi, type ZitadelUser } from "../../../testing/servers/identity/management_api.ts";
+import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
+import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
+import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
 
 const enroll = ({ dir }: { readonly dir: string }, id: string, out = id) =>

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { startControlPlane } from "../../nats/control_plane.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
 
 async function newFleet() {

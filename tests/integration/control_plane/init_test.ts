@@ -4,9 +4,9 @@ import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { loadConfig } from "../../../operator/config.ts";
-import { startSecuredPlane } from "../../identity/secured_plane.ts";
-import { type ControlPlane, startControlPlane } from "../../nats/control_plane.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
+import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { fails, succeeds, tempFolder } from "./run_command.ts";
 
 Deno.test("nats init changes only what its options or a deleted secret require", async () => {

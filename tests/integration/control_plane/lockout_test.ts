@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { X509Certificate } from "node:crypto";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { startControlPlane } from "../../nats/control_plane.ts";
-import { createTestAuthority, type TestAuthority } from "../../tls/test_authority.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
 
 const FLAG = "--allow-lockout";

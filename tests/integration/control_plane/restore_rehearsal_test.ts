@@ -5,7 +5,7 @@ import { API_PREFIX, RESTORE_HOLD_STREAM, streamName } from "../../../contracts/
 import { AdminBus } from "../../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import { bytes } from "../../conformance/bus_world.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
 
 interface Saved {

@@ -7,8 +7,8 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { readInput } from "../../../fleetctl/manifest/read_input.ts";
-import { MemoryFleet } from "../../fakes/memory_fleet.ts";
-import { runLine } from "../../fakes/memory_fleetctl.ts";
+import { MemoryFleet } from "../../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
 
 export async function fleetctl(line: string) {
   return await runLine(await MemoryFleet.open(), line, {

@@ -2,11 +2,11 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
-import { DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FakeEngine } from "../../fakes/fake_engine.ts";
-import { untilReported } from "../../fakes/reported_deployments.ts";
-import { containerOf, IMAGE } from "../../fakes/workload_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
+import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { containerOf, IMAGE } from "../../../testing/samples/workload_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AgentFixture } from "../agent/agent_fixture.ts";
 import { OperatorWorld } from "../operator/operator_world.ts";
 

@@ -9,8 +9,8 @@ import type { Clock } from "../../../lib/deadline.ts";
 import { Sha256Stream } from "../../../lib/sha256_stream.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
-import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
-import { createTestAuthority, type TestAuthority } from "../../tls/test_authority.ts";
+import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 /** Limit of most fetches. */
 export const MAX_BYTES = 300_000;

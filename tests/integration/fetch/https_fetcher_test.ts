@@ -12,11 +12,11 @@ import {
 } from "../../../contracts/limits.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { startArtifactHost } from "../../tls/artifact_host.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import { forwardingProxy, withProxies } from "../../tls/forwarding_proxy.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetch_world.ts";
 

@@ -2,10 +2,10 @@
 import { assertEquals, assertGreater, assertStringIncludes } from "@std/assert";
 import { FETCH_PROGRESS_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { startArtifactHost } from "../../tls/artifact_host.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetch_world.ts";
 

@@ -2,10 +2,10 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../fakes/memory_fleet.ts";
-import { digest } from "../../fakes/operator_samples.ts";
-import { assertGolden } from "../../golden/golden.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleet/memory_fleet.ts";
+import { digest } from "../../../testing/samples/operator_samples.ts";
+import { assertGolden } from "../../../testing/assert/golden.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { fleetctlTest, type FleetctlWorld } from "./fleetctl_world.ts";
 
 const RELEASE = `# the release of the week

@@ -1,7 +1,7 @@
 /** Presses Tab in real shells, on a terminal that script(1) provides. */
 import { assertEquals } from "@std/assert";
-import { missingProgram } from "../../../bench/find_program.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { missingProgram } from "../../../testing/find_program.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { fleetctlArgs, FleetctlWorld } from "./fleetctl_world.ts";
 
 const WAIT_MS = 60_000;

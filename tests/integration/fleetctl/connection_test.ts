@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { tlsConfig } from "../../nats/server_config.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { fleetctlArgs, fleetctlTest, FleetctlWorld } from "./fleetctl_world.ts";
 
 fleetctlTest("connects by variables, by options and by a file", async (world) => {

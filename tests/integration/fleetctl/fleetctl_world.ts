@@ -8,7 +8,7 @@ import { PROGRAMS } from "../../../build/programs.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
+import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 
 const USER = "ops";
 const PASSWORD = "correct horse battery staple";

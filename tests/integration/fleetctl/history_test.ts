@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { release } from "../../fakes/operator_samples.ts";
-import { usersConfig } from "../../nats/server_config.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
+import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
 import { fleetctlTest } from "./fleetctl_world.ts";
 
 fleetctlTest("records the local user, and still works for a login that may not write the history", async (world) => {

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { fleetctlTest } from "./fleetctl_world.ts";
 import { withOperator } from "./with_operator.ts";
-import { digest } from "../../fakes/operator_samples.ts";
+import { digest } from "../../../testing/samples/operator_samples.ts";
 
 const RELEASE = JSON.stringify({
   apiVersion: "fleet.nationtech.io/v1alpha1",

@@ -3,10 +3,10 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
 import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../fakes/scripted_system.ts";
+import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../../testing/fleet/scripted_system.ts";
 import { testOnNats } from "../operator/nats_world.ts";
 import { TaskWorld } from "../operator/task_world.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** A run, how it ends, and who is then in which list. */
 interface Story {

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { TaskWorld } from "../operator/task_world.ts";
 import { fleetctlTest } from "./fleetctl_world.ts";
 import { withOperator } from "./with_operator.ts";

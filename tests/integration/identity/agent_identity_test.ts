@@ -4,10 +4,10 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { heartbeat } from "../../../contracts/device.ts";
 import { ConfigError } from "../../../lib/config/read_config.ts";
-import { DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FAST_AGENT } from "../../fleet/fleet.ts";
-import { startSecuredPlane } from "../../identity/secured_plane.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
+import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { ProcessFixture } from "../agent/agent_process.ts";
 
 const DAY_MS = 86_400_000;

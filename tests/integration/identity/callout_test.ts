@@ -9,9 +9,9 @@ import { createLogger } from "../../../lib/log.ts";
 import { Callout } from "../../../operator/callout/callout.ts";
 import { type CalloutConfig, loadCalloutConfig } from "../../../operator/callout/config.ts";
 import { REFUSAL_REASONS, type RefusalReason } from "../../../operator/callout/verify_token.ts";
-import { type SecuredPlane, startSecuredPlane } from "../../identity/secured_plane.ts";
-import type { TestIssuer } from "../../identity/test_issuer.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type SecuredPlane, startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
+import type { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const unavailable = () => new Response(null, { status: 503 });
 

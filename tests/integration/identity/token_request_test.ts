@@ -6,8 +6,8 @@ import { type IdentitySettings, zitadelRolesClaim } from "../../../lib/identity/
 import { requestedWaitMs } from "../../../lib/identity/issuer.ts";
 import { parseServiceKey, readServiceKey } from "../../../lib/identity/service_key.ts";
 import { requestToken } from "../../../lib/identity/token_request.ts";
-import { TestIssuer } from "../../identity/test_issuer.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 Deno.test("a service user's key", async (t) => {
   await using stack = new AsyncDisposableStack();

@@ -1,10 +1,10 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import { installCrds } from "../../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { TaskWorld } from "../operator/task_world.ts";
 import { clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
 

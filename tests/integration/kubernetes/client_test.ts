@@ -8,10 +8,10 @@ import { KUBE_PAGE_ITEMS } from "../../../contracts/limits.ts";
 import { type ClientOptions, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
-import type { ApiServer } from "../../kubernetes/api_server.ts";
-import { adminLogin, installCrds, operatorLogin } from "../../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
+import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);

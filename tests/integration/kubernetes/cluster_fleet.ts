@@ -17,11 +17,11 @@ import { createLogger } from "../../../lib/log.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import type { OperatorOptions } from "../../../operator/operator.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
-import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
-import type { ApiServer, KubectlOptions } from "../../kubernetes/api_server.ts";
-import { adminLogin, operatorLogin } from "../../kubernetes/fleet_namespace.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import type { ApiServer, KubectlOptions } from "../../../testing/servers/kubernetes/api_server.ts";
+import { adminLogin, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { OperatorWorld } from "../operator/operator_world.ts";
 
 /** Long enough for an API server on a busy machine. */

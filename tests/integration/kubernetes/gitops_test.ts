@@ -1,13 +1,13 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resource.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
-import { deployment, release } from "../../fakes/operator_samples.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import type { ApiServer } from "../../kubernetes/api_server.ts";
-import { changed, sampleOf } from "../../kubernetes/corpus.ts";
-import { adminLogin, installCrds } from "../../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { deployment, release } from "../../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
+import { changed, sampleOf } from "../../../testing/samples/resource_corpus.ts";
+import { adminLogin, installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
 
 const DEPLOY = `${import.meta.dirname}/../../../deploy`;

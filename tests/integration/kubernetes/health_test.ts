@@ -3,15 +3,15 @@
  */
 import { assertEquals } from "@std/assert";
 import { parse } from "yaml";
-import { findProgram } from "../../../bench/find_program.ts";
+import { findProgram } from "../../../testing/find_program.ts";
 import type { Condition, ResourceKind } from "../../../contracts/resource.ts";
 import type { HoldReason } from "../../../contracts/rollout.ts";
 import { type ConditionInput, CONDITIONS_OF_KIND, nextConditions } from "../../../fleet/conditions.ts";
 import { INITIAL_STATUSES } from "../../../fleet/stores/initial_status.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployments.ts";
 import { nextReleaseStatus, type ReleaseStatusFacts } from "../../../operator/releases/releases.ts";
-import { deployment, release } from "../../fakes/operator_samples.ts";
-import { sampleOf } from "../../kubernetes/corpus.ts";
+import { deployment, release } from "../../../testing/samples/operator_samples.ts";
+import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
 
 const ROOT = `${import.meta.dirname}/../../..`;
 const LUA = findProgram("lua", `${ROOT}/.tools/bin:${Deno.env.get("PATH") ?? ""}`);

@@ -1,9 +1,9 @@
 import { connect, createServer, type Socket } from "node:net";
 import { assertEquals } from "@std/assert";
 import { KubernetesStore } from "../../../fleet/stores/kubernetes/store.ts";
-import { adminLogin, installCrds } from "../../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { adminLogin, installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { WAIT_MS } from "./cluster_fleet.ts";
 
 const test = sharedApiServer((server) => installCrds(server, ["Device"]));

@@ -7,10 +7,10 @@ import { assert, assertEquals } from "@std/assert";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildImage } from "../../../build/kubernetes/image.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { ApiServer, missingApiServer } from "../../kubernetes/api_server.ts";
-import { sampleOf } from "../../kubernetes/corpus.ts";
-import { type ControlPlane, startControlPlane } from "../../nats/control_plane.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ApiServer, missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
+import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
+import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { podmanMissing, PodmanService } from "../podman/podman_service.ts";
 
 const NAMESPACE = "harmony-fleet";

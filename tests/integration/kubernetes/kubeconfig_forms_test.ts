@@ -5,9 +5,9 @@ import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { forwardingProxy } from "../../tls/forwarding_proxy.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { fleetctlArgs, fleetctlTest } from "../fleetctl/fleetctl_world.ts";
 
 const authority = await createTestAuthority();

@@ -6,11 +6,11 @@ import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { definitionPath } from "../../../fleet/stores/kubernetes/objects.ts";
 import { openStore } from "../../../fleet/stores/open_store.ts";
 import { EventTaker } from "../../conformance/resource_store_world.ts";
-import { MemoryTerminal } from "../../fakes/memory_terminal.ts";
-import type { ApiServer } from "../../kubernetes/api_server.ts";
-import { installCrds } from "../../kubernetes/fleet_namespace.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
+import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { type ClusterFleet, clusterFleet, WAIT_MS } from "./cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);

@@ -12,7 +12,7 @@ import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../../contrac
 import { taskRunSpec } from "../../../contracts/task_run.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { decodeManifest } from "../../../fleetctl/manifest/decode_manifest.ts";
-import type { ApiServer } from "../../kubernetes/api_server.ts";
+import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import {
   BAD,
   changed,
@@ -22,9 +22,9 @@ import {
   ONLY_SERVER_ACCEPTS,
   ONLY_SERVER_REFUSES,
   sampleOf,
-} from "../../kubernetes/corpus.ts";
-import { sharedApiServer } from "../../kubernetes/shared_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+} from "../../../testing/samples/resource_corpus.ts";
+import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const BASE = join(REPOSITORY_ROOT, "deploy", "kubernetes");
 const NAMESPACE = "harmony-fleet";

@@ -4,7 +4,7 @@ import { isFleetError } from "../../../contracts/errors.ts";
 import { DIGEST_CHUNK_BYTES } from "../../../contracts/limits.ts";
 import { digestFile } from "../../../lib/sha256_stream.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 
 async function withFile(bytes: Uint8Array, run: (path: string) => Promise<void>): Promise<void> {
   const path = await Deno.makeTempFile({ prefix: "digest-" });

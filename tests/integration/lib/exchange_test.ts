@@ -3,7 +3,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
 import { readToEnd, writeAll } from "../../../lib/byte_io.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 
 const BOUNDS = { timeoutMs: 10_000, maxBytes: SOCKET_MESSAGE_MAX_BYTES };
 

@@ -9,7 +9,7 @@ import {
   notifierFromEnvironment,
   type NotifyReceiver,
 } from "../../../lib/systemd/notify.ts";
-import { FakeClock, settle } from "../../fakes/fake_clock.ts";
+import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 
 const WAIT_MS = 10_000;
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import * as limits from "../../../contracts/limits.ts";
-import { testWith } from "../artifacts/servers/find_server.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { DEPLOY, RULES, runTool } from "./promtool.ts";
 
 testWith("promtool", "the alerting rules pass their tests, and the scrape example is valid", async (promtool) => {

@@ -2,11 +2,17 @@ import { assertEquals } from "@std/assert";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import { dial } from "../../../lib/bus/transport.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
-import { type FakePeer, greetingWith, type PeerBehaviour, saying, startFakePeer } from "../../nats/fake_peer.ts";
-import type { NatsServer } from "../../nats/nats_server.ts";
-import { testBusOptions } from "../../nats/test_bus.ts";
-import { startTlsNatsServer } from "../../nats/tls_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import {
+  type FakePeer,
+  greetingWith,
+  type PeerBehaviour,
+  saying,
+  startFakePeer,
+} from "../../../testing/servers/nats/fake_peer.ts";
+import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
+import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** Servers of a pool of two are each dialed within as many tries. */
 const TRIES = 6;

@@ -4,9 +4,9 @@ import { FleetError } from "../../../contracts/errors.ts";
 import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus, KvBucket, WatchEvent } from "../../../lib/bus/port.ts";
 import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
-import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 interface World {
   readonly server: NatsServer;

@@ -7,9 +7,9 @@
 import { assertEquals } from "@std/assert";
 import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { CLEAR_LOGIN, warnOfClearLogin } from "../../../lib/bus/clear_login.ts";
-import { greetingWith, startFakePeer } from "../../nats/fake_peer.ts";
-import { openTestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { greetingWith, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
+import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const ADDRESS = "192.0.2.1";
 const SCRIPT = `ip link set lo up && ip addr add ${ADDRESS}/32 dev lo && exec "$@"`;

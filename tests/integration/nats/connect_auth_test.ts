@@ -5,10 +5,10 @@ import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { usersConfig } from "../../nats/server_config.ts";
-import { testBusOptions } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
+import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 async function withServer(config: string, body: (outcome: (auth: BusAuth) => Promise<string>) => Promise<void>) {
   const server = await startNatsServer({ jetStream: false, config });

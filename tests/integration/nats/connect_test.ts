@@ -4,11 +4,11 @@ import { FleetError } from "../../../contracts/errors.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
-import { type FakePeer, greetingWith, saying, startFakePeer } from "../../nats/fake_peer.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { usersConfig } from "../../nats/server_config.ts";
-import { testBusOptions } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type FakePeer, greetingWith, saying, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
+import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** The step and code with which a connection fails. */
 async function failure(options: BusOptions): Promise<string> {

@@ -4,12 +4,16 @@ import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
-import { withSystemAuthorities } from "../../tls/system_authorities.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
-import { greetingWith, startFakePeer } from "../../nats/fake_peer.ts";
-import { testBusOptions } from "../../nats/test_bus.ts";
-import { startTlsNatsServer, type TlsNatsServer, type TlsServerOptions } from "../../nats/tls_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { greetingWith, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
+import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
+import {
+  startTlsNatsServer,
+  type TlsNatsServer,
+  type TlsServerOptions,
+} from "../../../testing/servers/nats/tls_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** `connected`, or the step and code of the failure. */
 async function outcome(options: BusOptions): Promise<string> {

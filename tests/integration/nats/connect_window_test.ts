@@ -3,13 +3,13 @@ import { NATS_RECONNECT_MAX_MS, NATS_RECONNECT_MIN_MS, NATS_RETRY_WINDOW_MS } fr
 import { connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { saying, startFakePeer } from "../../nats/fake_peer.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { usersConfig } from "../../nats/server_config.ts";
-import { testBusOptions } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { saying, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
+import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const PAUSES = { reconnectMinMs: NATS_RECONNECT_MIN_MS, reconnectMaxMs: NATS_RECONNECT_MAX_MS };
 /** Divides the window, so that its end is one of the clock's moments. */

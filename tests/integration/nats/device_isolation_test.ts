@@ -5,12 +5,12 @@ import { devicePermissions } from "../../../contracts/subjects.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytes, text, WatchTaker } from "../../conformance/bus_world.ts";
-import { type ControlPlane, startControlPlane } from "../../nats/control_plane.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { usersConfig } from "../../nats/server_config.ts";
-import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { allEntries } from "../../nats/test_fleet.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
+import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { allEntries } from "../../../testing/servers/nats/test_fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const API = "$JS.fleet.API";
 

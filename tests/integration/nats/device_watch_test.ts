@@ -7,10 +7,10 @@ import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin_
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { republishes } from "../../../lib/bus/republish.ts";
 import { bytes, WatchTaker } from "../../conformance/bus_world.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
-import type { TestBus } from "../../nats/test_bus.ts";
-import { openFleetBus, testFleetConfig } from "../../nats/test_fleet.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { openFleetBus, testFleetConfig } from "../../../testing/servers/nats/test_fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const { desiredState: DESIRED, upgradeIntent: INTENT, systemUpgradeIntent: SYSTEM } = BUCKETS;
 const FOLLOWED = [[DESIRED, "a.>", "a.x"], [INTENT, "a", "a"], [SYSTEM, "a.*", "a.x"]] as const;

@@ -4,9 +4,9 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { bytes, text } from "../../conformance/bus_world.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { openTestBus, type TestBus } from "../../nats/test_bus.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 async function withBus(body: (bus: TestBus) => Promise<void>): Promise<void> {
   const server = await startNatsServer();

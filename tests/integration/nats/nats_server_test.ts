@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { startNatsServer } from "../../nats/nats_server.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 
 async function greeting(port: number): Promise<string> {
   const conn = await Deno.connect({ hostname: "127.0.0.1", port });

@@ -4,7 +4,7 @@
  * @module
  */
 import { place } from "../../../contracts/placement.ts";
-import { seededRandom } from "../../fakes/seeded_random.ts";
+import { seededRandom } from "../../../testing/seeded_random.ts";
 import type { OperatorWorld } from "./operator_world.ts";
 
 const SITES = ["basel", "bern", "chur"];

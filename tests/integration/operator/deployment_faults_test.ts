@@ -4,9 +4,9 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { GroupSource } from "../../../operator/devices/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { FaultyBus } from "../../fakes/faulty_bus.ts";
-import { scriptedGroups } from "../../fakes/scripted_groups.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
+import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { withMemoryWorld } from "./memory_world.ts";
 import type { OperatorWorld } from "./operator_world.ts";
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { DesiredHistory } from "./desired_history.ts";
 import { withMemoryWorld } from "./memory_world.ts";
 import type { OperatorWorld } from "./operator_world.ts";

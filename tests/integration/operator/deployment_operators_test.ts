@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { DeploymentChurn } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
 import { testOnNats } from "./nats_world.ts";

@@ -6,10 +6,10 @@ import { createLogger } from "../../../lib/log.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { BucketGroupSource, type GroupSource } from "../../../operator/devices/group_source.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
-import { type Fault, FaultyBus } from "../../fakes/faulty_bus.ts";
-import { MemoryBroker, type MemoryBus } from "../../fakes/memory_bus.ts";
-import { ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { type Fault, FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
+import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
+import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { withMemoryWorld } from "./memory_world.ts";
 
 /** Groups that a test gives and takes away. */

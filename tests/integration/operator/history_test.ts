@@ -3,12 +3,12 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { documentBytes } from "../../../operator/runtime/documents.ts";
-import { MemoryFleet, sampleHeartbeat } from "../../fakes/memory_fleet.ts";
-import { runLine } from "../../fakes/memory_fleetctl.ts";
-import { ARTIFACT, digest } from "../../fakes/operator_samples.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import type { NatsServer } from "../../nats/nats_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { MemoryFleet, sampleHeartbeat } from "../../../testing/fleet/memory_fleet.ts";
+import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
+import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TaskWorld } from "./task_world.ts";
 

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { SpecMembers } from "../../../fleet/stores/port.ts";
-import { ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { type OperatorWorld, TEST_BOUNDS } from "./operator_world.ts";
 import { CAPABLE, TaskWorld } from "./task_world.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { ARTIFACT } from "../../fakes/operator_samples.ts";
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
-import { ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { OperatorWorld } from "./operator_world.ts";
 
 /** Registers a test of one operator over a broker in memory. */

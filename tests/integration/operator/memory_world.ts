@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { OperatorWorld } from "./operator_world.ts";
 
 /** Runs a test in a world of its own, and ends the world. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
-import { type NatsServer, startNatsServer } from "../../nats/nats_server.ts";
+import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { OperatorWorld } from "./operator_world.ts";
 
 /** Short pauses, so that an outage in a test is over soon after it ends. */

@@ -24,11 +24,11 @@ import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { Operator, type OperatorOptions } from "../../../operator/operator.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { ResourceOf, ResourceStore } from "../../../fleet/stores/port.ts";
-import { DyingBus } from "../../fakes/dying_bus.ts";
-import { deployment, release } from "../../fakes/operator_samples.ts";
-import { type DeviceScript, ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { ScriptedWorkloads, type WorkloadScript } from "../../fakes/scripted_workloads.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
+import { deployment, release } from "../../../testing/samples/operator_samples.ts";
+import { type DeviceScript, ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { ScriptedWorkloads, type WorkloadScript } from "../../../testing/fleet/scripted_workloads.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** Makes connections to one broker. */
 export interface BrokerAccess {

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TEST_BOUNDS } from "./operator_world.ts";
 

@@ -4,10 +4,10 @@ import { BUILD_VERSION } from "../../../contracts/build_info.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_info.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { release } from "../../fakes/operator_samples.ts";
-import { ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { startNatsServer } from "../../nats/nats_server.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
+import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { OperatorProcess, withConfig } from "./operator_process.ts";
 
 const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteIntervalMs: 20 };

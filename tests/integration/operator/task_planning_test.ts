@@ -7,7 +7,7 @@ import { silentLogger } from "../../../lib/log.ts";
 import { BucketGroupSource } from "../../../operator/devices/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { StoreEvent } from "../../../fleet/stores/port.ts";
-import { info as deviceInfo } from "../../golden/fleet_documents.ts";
+import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
 import { testOnNats } from "./nats_world.ts";
 import { CAPABLE, TaskWorld } from "./task_world.ts";
 

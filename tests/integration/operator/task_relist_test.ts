@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS, runKey } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TaskWorld } from "./task_world.ts";
 

@@ -2,9 +2,9 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
-import { ScriptedDevice } from "../../fakes/scripted_device.ts";
-import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../fakes/scripted_system.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../../testing/fleet/scripted_system.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import { CAPABLE, TaskWorld } from "./task_world.ts";
 

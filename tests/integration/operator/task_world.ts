@@ -13,9 +13,9 @@ import {
   type TaskRunStatus,
 } from "../../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { ScriptedSystem, type SystemScript } from "../../fakes/scripted_system.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { ScriptedSystem, type SystemScript } from "../../../testing/fleet/scripted_system.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { OperatorWorld } from "./operator_world.ts";
 
 /** Capabilities of a device that can upgrade its system. */

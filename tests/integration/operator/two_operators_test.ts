@@ -2,7 +2,7 @@ import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
 import { agentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";
 import type { OperatorWorld } from "./operator_world.ts";
 

@@ -2,11 +2,11 @@
 import { assert, assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
-import { DesiredStateWriter } from "../../fakes/desired_state_writer.ts";
-import { untilReported } from "../../fakes/reported_deployments.ts";
-import { containerOf, entryDocument } from "../../fakes/workload_samples.ts";
+import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { ProcessFixture } from "../agent/agent_process.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { podmanMissing, PodmanService } from "./podman_service.ts";
 
 const missing = await podmanMissing();

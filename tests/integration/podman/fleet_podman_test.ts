@@ -1,11 +1,11 @@
 /** A person at `fleetctl`, the operator and the agent as processes, a real broker and a real Podman. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { DEVICE_ID } from "../../fakes/agent_samples.ts";
-import { FleetctlProgram } from "../../fleet/fleetctl_program.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
 import { OPERATOR, ProcessFixture } from "../agent/agent_process.ts";
 import { OperatorProcess, withConfig } from "../operator/operator_process.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { podmanMissing, PodmanService } from "./podman_service.ts";
 
 const missing = await podmanMissing();

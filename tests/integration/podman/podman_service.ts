@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { ImageRegistry } from "./image_registry.ts";
 
 const IMAGE = "localhost/app:1";

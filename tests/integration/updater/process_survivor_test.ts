@@ -9,9 +9,9 @@ import {
   openService,
   type ProcessRoot,
   programEnvironment,
-} from "../../fakes/process_service_subject.ts";
-import type { ServiceProgram } from "../../fakes/service_program.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+} from "../../../testing/fakes/process_service_subject.ts";
+import type { ServiceProgram } from "../../../testing/fakes/service_program.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const READY: ServiceProgram = { does: "ready" };
 const KEEPER = fileURLToPath(new URL("./service_keeper.ts", import.meta.url));

@@ -5,8 +5,8 @@ import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { ProbeOutcome } from "../../../updater/agent_upgrade/ports.ts";
 import { selfTestProber, type SelfTestProberOptions } from "../../../updater/agent_upgrade/probe.ts";
 import { processInfo } from "../../../updater/services/processes.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const VERSION = "2.0.0";
 const REPORT = JSON.stringify({

@@ -17,13 +17,13 @@ import { silentLogger } from "../../../lib/log.ts";
 import { openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { createProcessRoot, openService, type ProcessRoot } from "../../fakes/process_service_subject.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import type { ArtifactBehaviour } from "../../tls/artifact_behaviour.ts";
-import { type ArtifactHost, startArtifactHost } from "../../tls/artifact_host.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { createProcessRoot, openService, type ProcessRoot } from "../../../testing/fakes/process_service_subject.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { codeOf, RawClient } from "./raw_client.ts";
 
 /** Whether a promise has settled. */

@@ -15,9 +15,9 @@ import { createLogger } from "../../../lib/log.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type SocketBounds, type UpdaterHandlers } from "../../../updater/socket/server.ts";
-import { FakeClock, settle } from "../../fakes/fake_clock.ts";
-import { SAMPLE_RECORDS, sampleAttempt } from "../../fakes/upgrade_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
+import { SAMPLE_RECORDS, sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { codeOf, RawClient, rawExchange } from "./raw_client.ts";
 
 const STATUS = JSON.stringify({ protocol: 1, request: "status" });

@@ -5,8 +5,8 @@ import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_p
 import { createLogger } from "../../../lib/log.ts";
 import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";
-import { newerAttempt, statusComplete } from "../../golden/upgrade_documents.ts";
-import { WIRE_SAMPLES } from "../../golden/wire_samples.ts";
+import { newerAttempt, statusComplete } from "../../../testing/samples/upgrade_documents.ts";
+import { WIRE_SAMPLES } from "../../../testing/samples/wire_samples.ts";
 import { readWirePages } from "../../golden/wire_pages.ts";
 
 const page = await readWirePages();

@@ -5,7 +5,7 @@
  * @module
  */
 import { managedPaths } from "../../../contracts/managed_paths.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 
 const UNIT = "lab-boot-state.service";

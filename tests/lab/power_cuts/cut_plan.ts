@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { seededRandom } from "../../fakes/seeded_random.ts";
+import { seededRandom } from "../../../testing/seeded_random.ts";
 
 /** Phases in which a cut can be placed; `complete` is the moment after the end. */
 export const CUT_PHASES = ["preparing", "stopping", "starting", "rolling-back", "complete"] as const;

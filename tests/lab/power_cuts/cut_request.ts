@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { freshSeed } from "../../fakes/seeded_random.ts";
+import { freshSeed } from "../../../testing/seeded_random.ts";
 import { LAB_VARIABLE } from "../lab_machine.ts";
 
 /** How often power is cut, and when. */

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { seededRandom } from "../../fakes/seeded_random.ts";
+import { seededRandom } from "../../../testing/seeded_random.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 import { assertEnd, assertSound, type NoteFigure } from "../scenario.ts";
 import { sayCuts } from "./say_cuts.ts";

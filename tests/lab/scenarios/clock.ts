@@ -6,10 +6,10 @@
  * @module
  */
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
-import { tlsConfig } from "../../nats/server_config.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import { createTestAuthority } from "../../tls/test_authority.ts";
-import { FAST_AGENT } from "../../fleet/fleet.ts";
+import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, assertSound, journalPhase, type Scenario } from "../scenario.ts";
 

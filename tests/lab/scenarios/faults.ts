@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertStringIncludes } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabBuild, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { readRunbook } from "../runbook.ts";
 import {

@@ -5,7 +5,7 @@
  */
 import { assertEquals, assertLess } from "@std/assert";
 import { JOURNAL_RESERVE_SLOTS } from "../../../contracts/limits.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, catchIn, journalPhase, type Scenario } from "../scenario.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabPackage } from "../apt_repository.ts";
 import type { Scenario } from "../scenario.ts";
 import { type AptLab, FAST_APT, withApt } from "../system_upgrade_lab.ts";

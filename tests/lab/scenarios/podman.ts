@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
 import { APP_IMAGE, askPodman, importAppImage, podmanSocket } from "../lab_podman.ts";
 import { assertEnd, assertSound, type Scenario } from "../scenario.ts";

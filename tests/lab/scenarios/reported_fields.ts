@@ -8,7 +8,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/device.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/fleet_deployment.ts";
 import type { BinaryForm } from "../../../contracts/formats.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import type { Scenario } from "../scenario.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabPackage } from "../apt_repository.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 import { assertSound, type Scenario } from "../scenario.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT, UPDATER } from "../lab_fleet.ts";
 import { readRunbook } from "../runbook.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT, DEVICE_ID, UPDATER } from "../lab_fleet.ts";
 import { GROUP, runEnd, withOperator } from "../lab_operator.ts";

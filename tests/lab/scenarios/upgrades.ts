@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertLessOrEqual, assertStringIncludes } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { LabBehaviour } from "../lab_agent.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";

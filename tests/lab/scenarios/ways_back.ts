@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { AGENT, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, catchIn, publishedStatus, type Scenario, upgradeAndBack } from "../scenario.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import { assertEquals, assertMatch, assertNotEquals, assertRejects } from "@std/assert";
-import { DesiredStateWriter } from "../../fakes/desired_state_writer.ts";
-import { untilReported } from "../../fakes/reported_deployments.ts";
-import { containerOf, entryDocument } from "../../fakes/workload_samples.ts";
+import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import type { ImageRegistry } from "../../integration/podman/image_registry.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { appLayer, askPodman, PODMAN_STORAGE, startRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";

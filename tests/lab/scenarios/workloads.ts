@@ -5,11 +5,11 @@
  */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { DesiredStateWriter } from "../../fakes/desired_state_writer.ts";
-import { untilReported } from "../../fakes/reported_deployments.ts";
-import { containerOf, entryDocument } from "../../fakes/workload_samples.ts";
-import { FAST_AGENT } from "../../fleet/fleet.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
+import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { askPodman, importAppImage } from "../lab_podman.ts";
 import { assertEnd, type Scenario } from "../scenario.ts";

@@ -6,12 +6,12 @@ import { FETCH_STARTS_MAX, HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } fro
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { partialPath, prepareCandidate, type PreparedCandidate } from "../../../updater/agent_upgrade/candidate.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { FakeFetcher } from "../../fakes/fake_fetcher.ts";
-import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
-import { BLOCK_BYTES } from "../../fakes/memory_disk.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { FakeFetcher } from "../../../testing/fakes/fake_fetcher.ts";
+import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";
+import { BLOCK_BYTES } from "../../../testing/fakes/memory_disk.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 
 const DIRECTORY = "/usr/lib/harmony-fleet";
 const TARGET = `${DIRECTORY}/fleet-agent-v2.0.0`;

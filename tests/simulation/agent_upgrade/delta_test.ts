@@ -7,10 +7,10 @@ import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import type { Fetcher } from "../../../lib/fetch/fetcher.ts";
 import { partialPath, prepareCandidate } from "../../../updater/agent_upgrade/candidate.ts";
-import { INDEX, NEW, OLD, SHA256 } from "../../fakes/delta_samples.ts";
-import { FaultyFileSystem, type FileFault } from "../../fakes/faulty_file_system.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
+import { INDEX, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import { FaultyFileSystem, type FileFault } from "../../../testing/fakes/faulty_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 
 const [SEED, TARGET] = ["/b/fleet-agent-v1.0.0", "/b/fleet-agent-v2.0.0"];
 const artifact = { url: "https://artifacts.example/2", sha256: SHA256, maxBytes: NEW.length };

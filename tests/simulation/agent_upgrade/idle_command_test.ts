@@ -8,11 +8,11 @@ import { holdCommand, readHold } from "../../../updater/commands/hold.ts";
 import { EXIT_ACTIVE, idleCommand } from "../../../updater/commands/idle.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { isUpgrading, LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
-import { attemptOf } from "../../fakes/agent_samples.ts";
-import { FakeUpdater } from "../../fakes/fake_updater.ts";
-import { FIRST_BOOT, NEXT_BOOT, SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
+import { attemptOf } from "../../../testing/samples/agent_samples.ts";
+import { FakeUpdater } from "../../../testing/fakes/fake_updater.ts";
+import { FIRST_BOOT, NEXT_BOOT, SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 
 const NO_SIGNAL = new AbortController().signal;
 

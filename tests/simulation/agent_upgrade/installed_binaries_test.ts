@@ -4,7 +4,7 @@ import { binaryPath, managedPaths } from "../../../contracts/managed_paths.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { partialPath } from "../../../updater/agent_upgrade/candidate.ts";
 import { installedBinaries } from "../../../updater/agent_upgrade/binaries.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 
 const PATHS = managedPaths();
 

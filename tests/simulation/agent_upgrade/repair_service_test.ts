@@ -7,10 +7,10 @@ import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import type { StartOutcome, StopOutcome } from "../../../updater/agent_upgrade/ports.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { fetcherOf, PATHS, proberOf, runningAgent, type Scenario, setUpDisk } from "../crash/simulated_device.ts";
 import { type AgentBehaviour, agentBinary, SimulatedService } from "../crash/simulated_service.ts";
 

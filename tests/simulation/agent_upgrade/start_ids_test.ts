@@ -2,9 +2,9 @@ import { assert, assertEquals } from "@std/assert";
 import { silentLogger } from "../../../lib/log.ts";
 import { JournalStore, type Transaction } from "../../../updater/agent_upgrade/journal.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
-import { FakeServiceManager } from "../../fakes/fake_service_manager.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
+import { FakeServiceManager } from "../../../testing/fakes/fake_service_manager.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 import { SCENARIOS } from "../crash/scenarios.ts";
 import { fastClock, fetcherOf, PATHS, proberOf, setUpDisk } from "../crash/simulated_device.ts";
 

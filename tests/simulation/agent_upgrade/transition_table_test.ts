@@ -6,8 +6,13 @@ import {
   recover,
   transition,
 } from "../../../updater/agent_upgrade/transitions.ts";
-import { SAMPLE_EVENTS, SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS } from "../../fakes/upgrade_samples.ts";
-import { assertGolden } from "../../golden/golden.ts";
+import {
+  SAMPLE_EVENTS,
+  SAMPLE_PATHS,
+  SAMPLE_RECORDS,
+  SAMPLE_START_MS,
+} from "../../../testing/samples/upgrade_samples.ts";
+import { assertGolden } from "../../../testing/assert/golden.ts";
 
 const LATER_MS = SAMPLE_START_MS + 1_000;
 

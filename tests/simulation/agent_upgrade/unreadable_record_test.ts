@@ -2,9 +2,9 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
-import { SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../fakes/upgrade_samples.ts";
+import { SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 
 Deno.test("a journal that could not be read again is not written, and the one before stays", async () => {
   const fs = new MemoryFileSystem();

@@ -1,4 +1,4 @@
-import { report } from "../../fakes/report.ts";
+import { report } from "../../../testing/samples/report.ts";
 import { assert, assertEquals } from "@std/assert";
 import { countingGate, killingGate, type KillPoint } from "./killing_gate.ts";
 import { assertLegalEnd } from "./legal_end.ts";

@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertGreater } from "@std/assert";
 import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
 import { renameDurably } from "../../../lib/durable/replace_file.ts";
-import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
-import type { FileOperation } from "../../fakes/file_operation.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { report } from "../../fakes/report.ts";
+import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";
+import type { FileOperation } from "../../../testing/fakes/file_operation.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { report } from "../../../testing/samples/report.ts";
 import { brokenStates, CHANGES, diskBefore, type DurableChange } from "./durable_world.ts";
 
 const isSync = ({ name }: FileOperation) => name === "sync" || name === "syncDirectory";

@@ -3,8 +3,8 @@ import { isFleetError } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../../lib/durable/replace_file.ts";
-import { type ErrnoFault, FaultyFileSystem, type FileFault } from "../../fakes/faulty_file_system.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { type ErrnoFault, FaultyFileSystem, type FileFault } from "../../../testing/fakes/faulty_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { CHANGES, DIRECTORY, diskBefore, type DurableChange } from "./durable_world.ts";
 
 const ERRNOS = ["ENOSPC", "EIO"] as const;

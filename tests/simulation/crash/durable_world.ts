@@ -6,7 +6,7 @@
 import { isFleetError } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 
 export const DIRECTORY = "/var/lib/x";
 const FILE = `${DIRECTORY}/file`;

@@ -5,7 +5,7 @@ import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import {
   attemptOf,
   fastClock,

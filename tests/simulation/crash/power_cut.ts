@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import type { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { countingGate, killingGate } from "./killing_gate.ts";
 import { assertLegalEnd } from "./legal_end.ts";
 import { type LifeOptions, live, newDevice, type Scenario } from "./simulated_device.ts";

@@ -1,9 +1,9 @@
-import { report } from "../../fakes/report.ts";
+import { report } from "../../../testing/samples/report.ts";
 import { assert, assertEquals } from "@std/assert";
 import { errorText } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem, WritableFile } from "../../../lib/durable/file_system.ts";
-import type { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
+import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import {
   assertRecovers,
   countPoints,

@@ -19,8 +19,8 @@ import type { Fetcher, Prober } from "../../../updater/agent_upgrade/ports.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
 import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { type Gate, gatedFileSystem } from "./gated_file_system.ts";
 import { type AgentBehaviour, agentBinary, type AgentProcess, SimulatedService } from "./simulated_service.ts";
 

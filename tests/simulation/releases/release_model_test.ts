@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { seededRandom } from "../../fakes/seeded_random.ts";
+import { seededRandom } from "../../../testing/seeded_random.ts";
 import { ReleaseWorld } from "./release_world.ts";
 
 const SEEDS = Number(Deno.env.get("HARMONY_MODEL_SEEDS") ?? 16);

@@ -2,9 +2,9 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { CANARY_DEFERRAL_MAX_MS } from "../../../contracts/limits.ts";
 import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
-import { bytesOf } from "../../fakes/agent_samples.ts";
-import { sampleReleaseStatus } from "../../fakes/memory_fleet.ts";
-import { ARTIFACT } from "../../fakes/operator_samples.ts";
+import { bytesOf } from "../../../testing/samples/agent_samples.ts";
+import { sampleReleaseStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { type ModelDevice, NAME, ReleaseWorld } from "./release_world.ts";
 
 function test(title: string, body: (world: ReleaseWorld) => Promise<void>): void {

@@ -6,8 +6,14 @@ import { Mutex } from "../../../updater/machine/mutex.ts";
 import { EMPTY_LEDGER, type Ledger } from "../../../updater/system_upgrade/ledger.ts";
 import type { StepContext } from "../../../updater/system_upgrade/machine.ts";
 import { SystemUpgradeService } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { FIRST_BOOT, LEDGER_START_MS, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
-import { sampleAttempt } from "../../fakes/upgrade_samples.ts";
+import {
+  FIRST_BOOT,
+  LEDGER_START_MS,
+  NO_FALLBACK,
+  runUid,
+  sampleSystemAttempt,
+} from "../../../testing/samples/ledger_samples.ts";
+import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 
 function never(): Promise<never> {
   return new Promise(() => {});

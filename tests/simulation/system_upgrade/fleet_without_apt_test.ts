@@ -3,9 +3,9 @@ import { BUCKETS, deviceKey, systemUpgradeKey } from "../../../contracts/buckets
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { SYSTEM_STATUS_MAX_BYTES } from "../../../contracts/limits.ts";
 import { systemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
-import { Fleet } from "../../fleet/fleet.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
-import { sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
+import { Fleet } from "../../../testing/fleet/fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
 
 Deno.test("a device without root and systemd reports no capability, and answers an intent all the same, with its own rights", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });

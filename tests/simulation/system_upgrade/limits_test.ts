@@ -22,8 +22,8 @@ import { silentLogger } from "../../../lib/log.ts";
 import { type Ledger, ledgerDecoder, type LedgerEntry, statusOfRun } from "../../../updater/system_upgrade/ledger.ts";
 import { executeStep } from "../../../updater/system_upgrade/machine.ts";
 import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
-import { bytesOf } from "../../fakes/agent_samples.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
+import { bytesOf } from "../../../testing/samples/agent_samples.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import {
   accepted,
   LEDGER_START_MS,
@@ -32,8 +32,8 @@ import {
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
   SIMULATED,
-} from "../../fakes/ledger_samples.ts";
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
+} from "../../../testing/samples/ledger_samples.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 
 const AT = new Date(LEDGER_START_MS).toISOString();
 

@@ -10,7 +10,7 @@ import { renewLedgerCommand } from "../../../updater/repair/replace_records.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import type { PackageManager, UpgradeHost } from "../../../updater/system_upgrade/ports.ts";
 import { openSystemUpgrades, type SystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { FaultyFileSystem } from "../../fakes/faulty_file_system.ts";
+import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";
 import {
   accepted,
   FIRST_BOOT,
@@ -19,7 +19,7 @@ import {
   NO_FALLBACK,
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
-} from "../../fakes/ledger_samples.ts";
+} from "../../../testing/samples/ledger_samples.ts";
 import { fastClock } from "../crash/simulated_device.ts";
 
 const NOW_MS = LEDGER_START_MS + 60_000;

@@ -14,8 +14,8 @@ import {
   openSystemUpgrades,
   type SystemUpgradeAnswer,
 } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { sampleSystemAttempt } from "../../fakes/ledger_samples.ts";
-import { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
+import { sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { type Gate, gatedFileSystem } from "../crash/gated_file_system.ts";
 import { fastClock } from "../crash/simulated_device.ts";
 

@@ -5,9 +5,9 @@ import { errnoError } from "../../../lib/durable/file_system.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
 import { countingGate, killingGate, type KillPoint } from "../crash/killing_gate.ts";
 import type { Gate } from "../crash/gated_file_system.ts";
-import type { MemoryFileSystem } from "../../fakes/memory_file_system.ts";
-import { report } from "../../fakes/report.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
+import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { report } from "../../../testing/samples/report.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import {
   bootAgain,
   copyMachine,

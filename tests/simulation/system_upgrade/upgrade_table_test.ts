@@ -8,8 +8,14 @@ import {
   type SystemOutcome,
   upgradeTransition,
 } from "../../../updater/system_upgrade/transitions.ts";
-import { FIRST_BOOT, LEDGER_EVENTS, LEDGER_START_MS, NEXT_BOOT, SAMPLE_LEDGERS } from "../../fakes/ledger_samples.ts";
-import { assertGolden } from "../../golden/golden.ts";
+import {
+  FIRST_BOOT,
+  LEDGER_EVENTS,
+  LEDGER_START_MS,
+  NEXT_BOOT,
+  SAMPLE_LEDGERS,
+} from "../../../testing/samples/ledger_samples.ts";
+import { assertGolden } from "../../../testing/assert/golden.ts";
 
 const LATER_MS = LEDGER_START_MS + 10_000;
 

@@ -10,9 +10,9 @@ import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
 import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import type { TaskContext } from "../../../operator/tasks/context.ts";
 import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
-import { FakeClock } from "../../fakes/fake_clock.ts";
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
-import { RUN_ID, runSpec, taskRun } from "../../fakes/task_samples.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { RUN_ID, runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
 
 const SETTLE_MS = 1_000;
 

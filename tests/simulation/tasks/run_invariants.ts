@@ -22,9 +22,9 @@ import {
 import { decodeDocument } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import type { BusEntry } from "../../../lib/bus/port.ts";
-import { assert, assertEquals } from "../../assert/mod.ts";
-import type { MemoryBroker } from "../../fakes/memory_bus.ts";
-import { taskRun } from "../../fakes/task_samples.ts";
+import { assert, assertEquals } from "../../../testing/assert/mod.ts";
+import type { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { taskRun } from "../../../testing/samples/task_samples.ts";
 import { SETTLE_MS } from "./model_operator.ts";
 
 /** Bytes that the status of a run has at most, whatever the fleet. */

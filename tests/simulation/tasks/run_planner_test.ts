@@ -8,10 +8,10 @@ import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
-import { scriptedGroups } from "../../fakes/scripted_groups.ts";
-import { RUN_ID, taskRun } from "../../fakes/task_samples.ts";
-import { info as deviceInfo } from "../../golden/fleet_documents.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { RUN_ID, taskRun } from "../../../testing/samples/task_samples.ts";
+import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
 
 const START_MS = Date.parse("2026-06-01T00:00:00.000Z");
 const CAPABLE = ["https", "AptFullUpgradeV1"];

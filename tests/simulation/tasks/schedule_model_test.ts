@@ -15,9 +15,9 @@ import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { Reconcile } from "../../../operator/runtime/work_queue.ts";
 import { Schedules } from "../../../operator/schedules/schedules.ts";
-import { MemoryBroker } from "../../fakes/memory_bus.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { endedStatus, runSpec } from "../../fakes/task_samples.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
 
 const HOUR_MS = 3_600_000;
 const SKEW_MS = 5_000;

@@ -12,12 +12,12 @@ import { isTerminalSystemPhase, type SystemUpgradeStatus } from "../../../contra
 import { taskHistoryRecord } from "../../../contracts/task_run.ts";
 import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { FakeClock, settle } from "../../fakes/fake_clock.ts";
-import { MemoryBroker, type MemoryBus } from "../../fakes/memory_bus.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../fakes/scripted_system.ts";
-import { freshSeed, seededRandom } from "../../fakes/seeded_random.ts";
-import { runSpec } from "../../fakes/task_samples.ts";
-import { info as deviceInfo } from "../../golden/fleet_documents.ts";
+import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/fleet/scripted_system.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
 import { ModelOperator } from "./model_operator.ts";
 import { RunInvariants } from "./run_invariants.ts";
 

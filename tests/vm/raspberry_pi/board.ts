@@ -7,7 +7,7 @@ import { assertInstanceOf } from "@std/assert";
 import type { DeviceKind } from "../../lab/device.ts";
 import type { LabFleet } from "../../lab/lab_fleet.ts";
 import { assertSound } from "../../lab/scenario.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { copyDisk, MACHINES, VmDevice } from "../vm_device.ts";
 import type { VmBoot } from "../vm_hardware.ts";
 import { loadSystem, type Model, MODELS } from "./boot_loader.ts";

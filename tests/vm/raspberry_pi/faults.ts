@@ -7,7 +7,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { REPOSITORY_TOOLS } from "../../lab/apt_repository.ts";
 import { assertEnd, type Scenario } from "../../lab/scenario.ts";
 import { type AptLab, withApt } from "../../lab/system_upgrade_lab.ts";
-import { waitUntil } from "../../nats/wait_until.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { piOf, reboot } from "./board.ts";
 
 const PARTITION = "/dev/nvme0n1p1";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { FakeClock } from "../../../tests/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../../tests/fakes/memory_file_system.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { APT_FETCH_RETRY_MS, APT_FETCH_TRIES_MAX, APT_LOCK_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";

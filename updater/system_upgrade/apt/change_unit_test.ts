@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { UNIT_STARTS_MAX } from "../../../contracts/limits.ts";
 import type { ToolRun } from "../../services/systemd/system_tool.ts";
-import { FakeClock } from "../../../tests/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../../tests/fakes/memory_file_system.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { type ChangeEnd, runChange, type UnitChange } from "./change_unit.ts";
 

@@ -1,0 +1,74 @@
+/**
+ * A real server that runs the configuration of `fleetctl nats init`, on a free loopback port.
+ *
+ * @module
+ */
+import { USERS } from "../../../fleetctl/nats/accounts.ts";
+import { passwordOf, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
+import { Folder } from "../../../fleetctl/nats/folder.ts";
+import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
+import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
+import { startNatsServer } from "./nats_server.ts";
+import { openTestBus, type TestBus } from "./test_bus.ts";
+
+/** With `zitadelUrl` and `zitadelProject`, the server asks a callout; start it with `callout/callout.json`. */
+export interface ControlPlaneOptions extends Partial<Plan> {
+  /** Devices that log in by password. */
+  readonly deviceIds?: readonly string[];
+  /** Starts another version of the server. */
+  readonly start?: typeof startNatsServer;
+  /** Where the temporary folder goes. */
+  readonly parent?: string;
+}
+
+export type ControlPlane = Awaited<ReturnType<typeof startControlPlane>>;
+
+export async function startControlPlane(
+  { deviceIds = [], parent, start = startNatsServer, ...choices }: ControlPlaneOptions = {},
+) {
+  await using stack = new AsyncDisposableStack();
+  const dir = await Deno.makeTempDir({ prefix: "control-plane-", ...(parent && { dir: parent }) });
+  stack.defer(() => Deno.remove(dir, { recursive: true }));
+  const host = ["127.0.0.1"];
+  const plan = { ...PLAN_DEFAULTS, host, listen: host, dataDir: `${dir}/data`, targetDir: dir, ...choices };
+  const init = async (port: number) => {
+    const folder = new Folder(dir);
+    for (const id of deviceIds) passwordOf(folder, `devices/${id}`);
+    await writeControlFiles(folder, { ...plan, port }, Date.now());
+    await folder.save();
+  };
+  // The server picks a port, which the second run writes into every file.
+  await init(-1);
+  const server = await start({ directory: dir, jetStream: false, config: "include nats-1/nats.conf" });
+  stack.defer(() => server.stop());
+  await init(server.port);
+  const [url, caFile] = [`tls://127.0.0.1:${server.port}`, `${dir}/ca.pem`];
+  const owned = stack.move();
+
+  /** The connection is closed with the control plane. */
+  async function open(options: Partial<BusOptions>): Promise<TestBus> {
+    return owned.adopt(await openTestBus({ url }, { tls: { caFile }, ...options }), (bus) => bus.close());
+  }
+  const auth = (
+    user: string,
+    owner: string,
+  ) => ({ kind: "password", user, password: { file: `${dir}/${owner}/password` } } as const);
+  return {
+    dir,
+    server,
+    url,
+    caFile,
+    open,
+    connect: (role: keyof typeof USERS | "admin") =>
+      open({ auth: role === "admin" ? auth("admin@admins", "admins/admin") : auth(USERS[role], role) }),
+    connectDevice: (deviceId: string, bounds: BusOptions["bounds"] = {}) =>
+      open({ deviceId, bounds, auth: auth(deviceId, `devices/${deviceId}`) }),
+    [Symbol.asyncDispose]: () => owned.disposeAsync(),
+  };
+}
+
+/** For a configuration that must name its port before the server starts. */
+export function freePort(except?: number): number {
+  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
+  return listener.addr.port === except ? freePort() : listener.addr.port;
+}
