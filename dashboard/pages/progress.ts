@@ -15,7 +15,7 @@ import {
 import type { Column } from "../../fleet/display/blocks.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
-import { releaseOutcome, rolloutOf } from "../../fleet/history/rollouts.ts";
+import { releaseOutcome, rolloutOf } from "../../fleet/rollout/history.ts";
 import { livenessColumns } from "../../fleet/kinds/device.ts";
 import { deploymentState } from "../../fleet/kinds/fleet_deployment.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";

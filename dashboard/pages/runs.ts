@@ -7,7 +7,7 @@ import { DASHBOARD_RUNS_MAX } from "../../contracts/limits.ts";
 import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
-import { reasonsText } from "../../fleet/history/sections.ts";
+import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import { nextTicks } from "../../fleet/kinds/task_schedule.ts";
 import { START_RUN } from "../actions.ts";
 import { paged, table } from "../parts/blocks.ts";

@@ -29,8 +29,8 @@ import {
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
-import { rolloutOf } from "../history/rollouts.ts";
-import { rolloutsSection } from "../history/sections.ts";
+import { rolloutOf } from "../rollout/history.ts";
+import { rolloutsSection } from "../releases/history_sections.ts";
 import {
   ageColumn,
   BREAK_TIE_STEP,

@@ -5,7 +5,7 @@
  */
 import { NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
 import type { DeviceProblem } from "./device_health.ts";
-import { Timeline } from "./timeline.ts";
+import { Timeline } from "../rollout/timeline.ts";
 
 export class AffectedDevices {
   readonly #problems = new Map<string, DeviceProblem>();

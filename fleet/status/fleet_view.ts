@@ -12,7 +12,7 @@ import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../access/alarms.ts";
-import { releaseOutcome } from "../history/rollouts.ts";
+import { releaseOutcome } from "../rollout/history.ts";
 import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
 import { AffectedDevices } from "./affected_devices.ts";
 import { type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "./device_health.ts";

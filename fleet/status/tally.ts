@@ -10,8 +10,8 @@ import {
   TRAIT_SUCCESSES_MIN,
   URGENT_DEVICES_MIN,
 } from "../../contracts/limits.ts";
-import { type Outcome, Outcomes } from "../history/outcomes.ts";
-import { addCount } from "./timeline.ts";
+import { type Outcome, Outcomes } from "../rollout/outcomes.ts";
+import { addCount } from "../rollout/timeline.ts";
 
 /** Something that most failed devices have and few successful ones do, with the number of devices that have it. */
 export interface CommonTrait {

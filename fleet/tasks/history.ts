@@ -10,7 +10,7 @@ import {
   type TaskPlanManifest,
   type TaskRun,
 } from "../../contracts/task_run.ts";
-import type { Outcomes } from "../history/outcomes.ts";
+import type { Outcomes } from "../rollout/outcomes.ts";
 import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;

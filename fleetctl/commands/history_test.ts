@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { historyFilter, rolloutHistoryKey } from "../../contracts/history.ts";
-import { RolloutSnapshot } from "../../fleet/history/rollouts.ts";
+import { RolloutSnapshot } from "../../fleet/rollout/history.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
 import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
 import { release } from "../../testing/samples/operator_samples.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
+import { rolloutIdentity } from "../../fleet/rollout/rollout.ts";
 import { bytesOf } from "../../testing/samples/agent_samples.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
 import { runLine } from "../../testing/fleet/memory_fleetctl.ts";

@@ -9,7 +9,7 @@ import { bounded } from "../../contracts/formats.ts";
 import type { ChangeAuthor } from "../../contracts/history.ts";
 import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import { recordingStore } from "../../fleet/history/release_changes.ts";
+import { recordingStore } from "../../fleet/releases/history.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { storeName } from "../../fleet/stores/active_store.ts";
 import type { OnMalformed } from "../../fleet/stores/port.ts";

@@ -9,7 +9,7 @@ import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/limits
 import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
-import { reasonsText } from "../../fleet/history/sections.ts";
+import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/stores/port.ts";

@@ -24,7 +24,7 @@ import {
   selectRelease,
   type UpgradeFacts,
 } from "../../fleet/releases/attempt.ts";
-import type { Gate } from "../../fleet/releases/rollout.ts";
+import type { Gate } from "../../fleet/rollout/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type FailureMemory, nextFailures, withEarlierFailures } from "./failures.ts";

@@ -4,7 +4,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
-import { currentRollout } from "../../fleet/releases/rollout.ts";
+import { currentRollout } from "../../fleet/rollout/rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";

@@ -20,7 +20,7 @@ import type { ResourceOf } from "../../fleet/stores/port.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { RecentOutcomes } from "../metrics/recent_outcomes.ts";
-import { RolloutIndex } from "../releases/rollout_index.ts";
+import { RolloutIndex } from "../rollout/rollout_index.ts";
 import { Deletions } from "../runtime/deletions.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 import type { InfoReport, UpgradeStatusReport } from "./device_plan.ts";

@@ -6,9 +6,9 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../contracts/limits.ts";
-import { releaseOutcome } from "../../fleet/history/rollouts.ts";
+import { releaseOutcome } from "../../fleet/rollout/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
-import { addCount } from "../../fleet/status/timeline.ts";
+import { addCount } from "../../fleet/rollout/timeline.ts";
 
 const MINUTE_MS = 60_000;
 

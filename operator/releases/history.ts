@@ -16,8 +16,8 @@ import {
   rolloutHistoryRecord,
 } from "../../contracts/history.ts";
 import { LOST_RACE_PAUSE_MS, ROLLOUT_RECHECK_MS, ROLLOUT_RECORD_INTERVALS } from "../../contracts/limits.ts";
-import { changeRecords } from "../../fleet/history/release_changes.ts";
-import { isBehind, nextRollouts, RolloutSnapshot } from "../../fleet/history/rollouts.ts";
+import { changeRecords } from "../../fleet/releases/history.ts";
+import { isBehind, nextRollouts, RolloutSnapshot } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../devices/fleet_cache.ts";

@@ -18,7 +18,7 @@ import {
 } from "../../fleet/conditions.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
-import { rolloutSummary } from "../../fleet/releases/rollout.ts";
+import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { earlier } from "../devices/device_plan.ts";
 import { isSameSpec } from "../devices/fleet_cache.ts";
@@ -26,7 +26,7 @@ import type { OperatorContext, Queue } from "../runtime/context.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 import { StatusWriter } from "../runtime/status_write.ts";
 import type { ReleaseHistory } from "./history.ts";
-import { type DeviceAccess, Rollouts } from "./rollouts.ts";
+import { type DeviceAccess, Rollouts } from "../rollout/rollouts.ts";
 
 /** Reconciles releases, by name. */
 export class Releases {

@@ -7,7 +7,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { tickKey, type TickRecord } from "../../contracts/history.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/limits.ts";
-import { tickRecords } from "../../fleet/history/ticks.ts";
+import { tickRecords } from "../../fleet/schedules/history.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import type { OperatorContext } from "../runtime/context.ts";
 import { documentBytes } from "../runtime/documents.ts";

@@ -9,7 +9,7 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
-import { Outcomes } from "../../fleet/history/outcomes.ts";
+import { Outcomes } from "../../fleet/rollout/outcomes.ts";
 import {
   deletedUnplanned,
   deletedWhileRunning,

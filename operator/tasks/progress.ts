@@ -5,8 +5,8 @@
  */
 import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { Outcomes } from "../../fleet/history/outcomes.ts";
-import { Timeline } from "../../fleet/status/timeline.ts";
+import type { Outcomes } from "../../fleet/rollout/outcomes.ts";
+import { Timeline } from "../../fleet/rollout/timeline.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {

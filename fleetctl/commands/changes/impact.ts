@@ -20,8 +20,8 @@ import {
   type InfoFacts,
   selectRelease,
 } from "../../../fleet/releases/attempt.ts";
-import { isAvailable } from "../../../fleet/releases/canaries.ts";
-import { rolloutIdentity } from "../../../fleet/releases/rollout.ts";
+import { isAvailable } from "../../../fleet/rollout/canaries.ts";
+import { rolloutIdentity } from "../../../fleet/rollout/rollout.ts";
 import type { ResourceOf } from "../../../fleet/stores/port.ts";
 import { isCanary } from "../../../fleet/tasks/targets.ts";
 import { byName } from "../listing.ts";

@@ -21,7 +21,7 @@ import {
 } from "../../contracts/rollout.ts";
 import { isRefusal } from "../conditions.ts";
 import { partialList } from "../display/format.ts";
-import type { AttemptContent, ClosedGate } from "./attempt.ts";
+import type { AttemptContent, ClosedGate } from "../releases/attempt.ts";
 import { chooseCanaries, type DeviceView, isAvailable, judgeCanary, withdrawnCanary } from "./canaries.ts";
 
 /** How many devices a message names. */

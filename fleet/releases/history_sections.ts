@@ -7,8 +7,8 @@ import type { FailureReason, RolloutHistoryRecord } from "../../contracts/histor
 import { type Block, type Column, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { fieldChangeText } from "../display/field_changes.ts";
 import { ageOf, instantWithAge, joined, withDetail } from "../display/format.ts";
-import type { ExplainedChange } from "./release_changes.ts";
-import type { TickOutcome } from "./ticks.ts";
+import type { ExplainedChange } from "./history.ts";
+import type { TickOutcome } from "../schedules/history.ts";
 
 /** `3 DiskFull, 1 Lost` */
 export function reasonsText(reasons: readonly FailureReason[] = []): string | undefined {

@@ -5,7 +5,7 @@
  */
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import type { Results } from "../../fleet/releases/rollout.ts";
+import type { Results } from "../../fleet/rollout/rollout.ts";
 import { isCanary } from "../../fleet/tasks/targets.ts";
 
 type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity"> & {

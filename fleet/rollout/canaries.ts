@@ -7,8 +7,8 @@ import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.t
 import { CANARY_DEFERRAL_MAX_MS, ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import type { Canary, HoldReason } from "../../contracts/rollout.ts";
 import { joined } from "../display/format.ts";
-import type { DesiredReason } from "./attempt.ts";
-import { failureOf } from "./release_counts.ts";
+import type { DesiredReason } from "../releases/attempt.ts";
+import { failureOf } from "../releases/release_counts.ts";
 
 /** A device as a rollout sees it. */
 export interface DeviceView {

@@ -21,8 +21,8 @@ import {
   SOAK_DEFAULT_HEARTBEATS,
 } from "../../contracts/limits.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
-import type { DeviceView } from "../../fleet/releases/canaries.ts";
-import { currentRollout, isRolloutOf, nextRollout, type RolloutFacts } from "../../fleet/releases/rollout.ts";
+import type { DeviceView } from "../../fleet/rollout/canaries.ts";
+import { currentRollout, isRolloutOf, nextRollout, type RolloutFacts } from "../../fleet/rollout/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { isCanary } from "../../fleet/tasks/targets.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";

@@ -3,7 +3,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
-import { nextRollouts, RolloutSnapshot } from "./rollouts.ts";
+import { nextRollouts, RolloutSnapshot } from "./history.ts";
 
 function edited(generation: number, version: string): AgentRelease {
   const sample = release({ name: "agent", version });

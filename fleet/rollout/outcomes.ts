@@ -8,7 +8,7 @@ import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
-import { Timeline } from "../status/timeline.ts";
+import { Timeline } from "./timeline.ts";
 
 /** How it ended on one device. `atMs` is the broker's time, or 0 if that is unknown. */
 export interface Outcome {
