@@ -8,7 +8,7 @@
 import process from "node:process";
 import { BUCKET_SPECS } from "../contracts/buckets.ts";
 import { FLEET_SIZE_MAX } from "../contracts/limits.ts";
-import { openStore } from "../fleet/stores/open_store.ts";
+import { openStore } from "../fleet/access/open_store.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { sampleDeviceStatus } from "../testing/fleet/memory_fleet.ts";
 import { startNatsServer } from "../testing/servers/nats/nats_server.ts";

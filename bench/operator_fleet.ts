@@ -6,10 +6,10 @@
 import type { AgentRelease } from "../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import type { Device } from "../contracts/device_resource.ts";
-import type { ResourceStore } from "../fleet/stores/port.ts";
+import type { ResourceStore } from "../fleet/resource_store.ts";
 import type { BusEntry } from "../lib/bus/port.ts";
 import { Devices } from "../operator/devices/devices.ts";
-import { type DeviceBucket, FleetCache } from "../operator/devices/fleet_cache.ts";
+import { type DeviceBucket, FleetCache } from "../operator/cache/fleet_cache.ts";
 import { Releases } from "../operator/releases/releases.ts";
 import { FakeOperatorContext } from "../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../testing/fakes/memory_bus.ts";

@@ -5,8 +5,8 @@
  */
 import { BUCKETS } from "../contracts/buckets.ts";
 import { API_VERSION } from "../contracts/resource.ts";
-import { FleetCache } from "../operator/devices/fleet_cache.ts";
-import type { ResourceStore } from "../fleet/stores/port.ts";
+import { FleetCache } from "../operator/cache/fleet_cache.ts";
+import type { ResourceStore } from "../fleet/resource_store.ts";
 
 const DEVICES_AT_ONCE = 256;
 

@@ -9,8 +9,8 @@
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../contracts/buckets.ts";
 import { connectAdminBus } from "../lib/bus/admin_bus.ts";
 import { silentLogger } from "../lib/log.ts";
-import { deviceSpecGroups } from "../operator/devices/group_source.ts";
-import type { FleetCache } from "../operator/devices/fleet_cache.ts";
+import { deviceSpecGroups } from "../operator/cache/group_source.ts";
+import type { FleetCache } from "../operator/cache/fleet_cache.ts";
 import { BucketBinder } from "../operator/runtime/bucket_binder.ts";
 import { EmbeddedStore } from "../fleet/stores/embedded.ts";
 import { loadPlan } from "../fleet/tasks/plan.ts";

@@ -7,7 +7,7 @@
 import type { Device } from "../contracts/device_resource.ts";
 import type { ResourceKind } from "../contracts/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../fleet/stores/port.ts";
+import type { ResourceOf } from "../fleet/resource_store.ts";
 import { type ShellCommand, shellWords } from "../lib/shell_command.ts";
 
 export interface CommandLine {

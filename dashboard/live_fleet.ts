@@ -16,7 +16,7 @@ import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { type TargetState, targetState } from "../fleet/releases/release_counts.ts";
 import { FleetView } from "../fleet/status/fleet_view.ts";
 import { addCount } from "../fleet/rollout/timeline.ts";
-import type { ResourceOf } from "../fleet/stores/port.ts";
+import type { ResourceOf } from "../fleet/resource_store.ts";
 import { storeSource } from "../fleet/stores/store_source.ts";
 import { pause } from "../lib/async.ts";
 import { systemClock } from "../lib/deadline.ts";

@@ -10,7 +10,7 @@ import { DASHBOARD_OLD_AFTER_MS, HEARTBEATS_ONE_BY_ONE_MAX } from "../contracts/
 import { resourceIdentity } from "../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../contracts/task_run.ts";
 import type { FleetAccess, History } from "../fleet/fleet_access.ts";
-import type { ResourceRow } from "../fleet/kinds/kind.ts";
+import type { ResourceRow } from "../fleet/kind.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import type { Finding } from "../fleet/status/finding.ts";
 import {

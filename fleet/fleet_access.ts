@@ -14,7 +14,7 @@ import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/sys
 import type { TaskHistoryRecord } from "../contracts/task_run.ts";
 import type { BucketUsage } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./access/alarms.ts";
-import type { ResourceStore } from "./stores/port.ts";
+import type { ResourceStore } from "./resource_store.ts";
 import type { TaskPlan } from "./tasks/plan.ts";
 import type { LeftOutDevice } from "./tasks/targets.ts";
 

@@ -6,8 +6,8 @@
 import { fileURLToPath } from "node:url";
 import { buildScript } from "../../build/script_form.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
-import { openStore } from "../../fleet/stores/open_store.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import { openStore } from "../../fleet/access/open_store.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import { natsAuth } from "../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../lib/bus/port.ts";

@@ -6,7 +6,7 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
 import {
   type Action,
   type ActionField,

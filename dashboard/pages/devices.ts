@@ -6,7 +6,7 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { numberColumn } from "../../fleet/display/blocks.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { DEVICE_PROBLEMS, isSilent } from "../../fleet/status/device_health.ts";
+import { DEVICE_PROBLEMS, isSilent } from "../../fleet/devices/health.ts";
 import { SITE_LABEL, type SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { type AgentState, agentState } from "../live_fleet.ts";
 import { paged, table } from "../parts/blocks.ts";

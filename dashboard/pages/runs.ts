@@ -8,7 +8,7 @@ import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/releases/history_sections.ts";
-import { nextTicks } from "../../fleet/kinds/task_schedule.ts";
+import { nextTicks } from "../../fleet/schedules/kind.ts";
 import { START_RUN } from "../actions.ts";
 import { paged, table } from "../parts/blocks.ts";
 import { controls } from "../parts/findings.ts";

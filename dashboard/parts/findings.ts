@@ -4,7 +4,7 @@
  * @module
  */
 import { ageOf } from "../../fleet/display/format.ts";
-import { DEVICE_PROBLEMS } from "../../fleet/status/device_health.ts";
+import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, shellText } from "../actions.ts";

@@ -20,9 +20,9 @@ import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.t
 import type { FleetAccess } from "../fleet_access.ts";
 import { pastTicksIn } from "../schedules/past_ticks.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
-import { activateStore, readActiveStore } from "../stores/active_store.ts";
-import { openStore } from "../stores/open_store.ts";
-import type { OnMalformed, ResourceStore } from "../stores/port.ts";
+import { activateStore, readActiveStore } from "./active_store.ts";
+import { openStore } from "./open_store.ts";
+import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";

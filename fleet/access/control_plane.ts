@@ -11,8 +11,8 @@ import { READ_ONLY_USER } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
-import { holderOfFleet } from "../stores/active_store.ts";
-import type { ResourceOf, ResourceStore } from "../stores/port.ts";
+import { holderOfFleet } from "./active_store.ts";
+import type { ResourceOf, ResourceStore } from "../resource_store.ts";
 import {
   ALARM_DECODERS,
   ALARM_NAMES_MAX,

@@ -6,7 +6,7 @@
 import { DEPLOYMENT_TARGET_STATES, deploymentTargetState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
-import { deploymentPhaseCell, deploymentStatusColumns } from "../kinds/fleet_deployment.ts";
+import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
 

@@ -6,13 +6,13 @@
  * @module
  */
 import { RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
-import type { ResourceOf } from "../stores/port.ts";
-import { RELEASE_KIND } from "./agent_release.ts";
-import { DEVICE_KIND } from "./device.ts";
-import { DEPLOYMENT_KIND } from "./fleet_deployment.ts";
-import type { KindDefinition } from "./kind.ts";
-import { TASK_KIND } from "./task_run.ts";
-import { SCHEDULE_KIND } from "./task_schedule.ts";
+import type { ResourceOf } from "../resource_store.ts";
+import { RELEASE_KIND } from "../releases/kind.ts";
+import { DEVICE_KIND } from "../devices/kind.ts";
+import { DEPLOYMENT_KIND } from "../deployments/kind.ts";
+import type { KindDefinition } from "../kind.ts";
+import { TASK_KIND } from "../tasks/kind.ts";
+import { SCHEDULE_KIND } from "../schedules/kind.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
   Device: DEVICE_KIND,

@@ -4,8 +4,8 @@
  * @module
  */
 import { shell } from "../../lib/shell_command.ts";
-import type { UnreadableResource } from "../stores/port.ts";
-import { conditionsSection, type Description, metadataFields } from "./kind.ts";
+import type { UnreadableResource } from "../resource_store.ts";
+import { conditionsSection, type Description, metadataFields } from "../kind.ts";
 import { KINDS } from "./registry.ts";
 
 export const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";

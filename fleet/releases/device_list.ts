@@ -7,8 +7,8 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
 import type { Column } from "../display/blocks.ts";
 import { ageOf, kebab } from "../display/format.ts";
-import { deviceReason, deviceState } from "../kinds/device.ts";
-import type { Labels } from "../kinds/kind.ts";
+import { deviceReason, deviceState } from "../devices/kind.ts";
+import type { Labels } from "../kind.ts";
 import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
 export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "updater-too-old"];

@@ -13,7 +13,7 @@ import { type ChangeAuthor, HISTORY_SCHEMA, type ReleaseChangeRecord } from "../
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type FieldChange, fieldChanges } from "../display/field_changes.ts";
 import type { FleetAccess } from "../fleet_access.ts";
-import type { ResourceStore, StoreDelete, StoreWrite } from "../stores/port.ts";
+import type { ResourceStore, StoreDelete, StoreWrite } from "../resource_store.ts";
 
 /** The records for going from one state of a name to another: none, one, or a deletion and a creation. */
 export function changeRecords(

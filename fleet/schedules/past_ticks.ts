@@ -14,7 +14,7 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { decodeEntry } from "../access/read_buckets.ts";
 import { type PastTicks, reportedValue } from "../fleet_access.ts";
 import { sameJson } from "../same_json.ts";
-import type { ResourceStore } from "../stores/port.ts";
+import type { ResourceStore } from "../resource_store.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 
 /** Two tokens, because a key of one token is a run's. */

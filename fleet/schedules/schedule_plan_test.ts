@@ -3,7 +3,7 @@ import { resourceName } from "../../contracts/formats.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleSpec } from "../../contracts/task_schedule.ts";
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
-import { scheduleAdvice } from "../kinds/task_schedule.ts";
+import { scheduleAdvice } from "./kind.ts";
 import { openRunName, planSchedule, runName } from "./schedule_plan.ts";
 
 /** Times are written as `DDThh:mm` in March 2027. */

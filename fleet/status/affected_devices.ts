@@ -4,7 +4,7 @@
  * @module
  */
 import { NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
-import type { DeviceProblem } from "./device_health.ts";
+import type { DeviceProblem } from "../devices/health.ts";
 import { Timeline } from "../rollout/timeline.ts";
 
 export class AffectedDevices {

@@ -7,7 +7,7 @@ import { CREDENTIALS_EXPIRY_URGENT_MS, CREDENTIALS_EXPIRY_WARNING_MS } from "../
 import { shell } from "../../lib/shell_command.ts";
 import type { ControlPlane, Missing } from "../access/alarms.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
-import { storeName } from "../stores/active_store.ts";
+import { storeName } from "../access/active_store.ts";
 import { type Finding, instantOf } from "./finding.ts";
 
 /** What follows when no operator works, whatever keeps it from working. */

@@ -6,7 +6,7 @@
 import type { Device, Liveness } from "../../contracts/device_resource.ts";
 import { FLEET_SILENT_WINDOW_MS, SITE_SILENT_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
-import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "./device_health.ts";
+import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
 
 /** Devices with the same value of this label are assumed to share power and network. */

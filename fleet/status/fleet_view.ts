@@ -15,7 +15,7 @@ import type { ControlPlane } from "../access/alarms.ts";
 import { releaseOutcome } from "../rollout/history.ts";
 import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
 import { AffectedDevices } from "./affected_devices.ts";
-import { type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "./device_health.ts";
+import { type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 import { type DeploymentTally, Tally } from "./tally.ts";

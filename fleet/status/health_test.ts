@@ -34,8 +34,8 @@ import {
   target,
 } from "../../testing/fleet/troubled_fleet.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
-import { releaseState } from "../kinds/agent_release.ts";
-import { deploymentState } from "../kinds/fleet_deployment.ts";
+import { releaseState } from "../releases/kind.ts";
+import { deploymentState } from "../deployments/kind.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
 import type { Finding } from "./finding.ts";
 import { readFleetView } from "./read_view.ts";

@@ -9,9 +9,9 @@ import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { deploymentTargetState } from "../deployments/deployment_counts.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { overdueLiveness } from "../liveness.ts";
+import { overdueLiveness } from "../devices/liveness.ts";
 import { lateFromMs } from "../tasks/history.ts";
-import { deviceProblems, isHeld, isSymptom } from "./device_health.ts";
+import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { FleetView, type OverdueWork } from "./fleet_view.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";

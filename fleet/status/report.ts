@@ -9,7 +9,7 @@ import type { Liveness } from "../../contracts/device_resource.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
 import { PACE_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { releaseState } from "../kinds/agent_release.ts";
+import { releaseState } from "../releases/kind.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
 import { deviceFindings } from "./device_findings.ts";
 import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";

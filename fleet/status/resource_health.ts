@@ -10,8 +10,8 @@ import type { Condition } from "../../contracts/resource.ts";
 import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { CONDITION_REASONS } from "../conditions.ts";
-import { pendingCount, releaseState } from "../kinds/agent_release.ts";
-import { deploymentState } from "../kinds/fleet_deployment.ts";
+import { pendingCount, releaseState } from "../releases/kind.ts";
+import { deploymentState } from "../deployments/kind.ts";
 import { KINDS } from "../kinds/registry.ts";
 import { conditionOf, type FindingCode } from "./finding.ts";
 

@@ -16,8 +16,8 @@ import {
 } from "../../contracts/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { age, counted, kebab } from "../display/format.ts";
-import { effectiveHold, problemText, releaseState } from "../kinds/agent_release.ts";
-import { deploymentState } from "../kinds/fleet_deployment.ts";
+import { effectiveHold, problemText, releaseState } from "../releases/kind.ts";
+import { deploymentState } from "../deployments/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { someNames } from "../tasks/run_state.ts";
 import { conditionOf, failureLines, type Finding, instantOf } from "./finding.ts";

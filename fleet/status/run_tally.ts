@@ -10,7 +10,7 @@ import { type Absence, absenceOf } from "../tasks/absence.ts";
 import type { TaskPlan } from "../tasks/plan.ts";
 import { systemUpgrade } from "../tasks/system_upgrade.ts";
 import type { LeftOutDevice } from "../tasks/targets.ts";
-import { isHeld } from "./device_health.ts";
+import { isHeld } from "../devices/health.ts";
 import { type CommonTrait, Tally } from "./tally.ts";
 
 /** Why a target gave no result in time. */

@@ -14,7 +14,7 @@ import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { counted, partialList } from "../display/format.ts";
-import { taskAdvice } from "../kinds/task_run.ts";
+import { taskAdvice } from "../tasks/kind.ts";
 import { sameJson } from "../same_json.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout, someNames } from "../tasks/run_state.ts";

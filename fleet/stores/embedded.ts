@@ -22,7 +22,7 @@ import type {
   StoreDelete,
   StoreEvent,
   StoreWrite,
-} from "./port.ts";
+} from "../resource_store.ts";
 import {
   decodeDocument,
   encodeDocument,

@@ -5,7 +5,7 @@
  * @module
  */
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { ResourceOf } from "./port.ts";
+import type { ResourceOf } from "../resource_store.ts";
 
 const UNSEEN = { observedGeneration: 0 };
 

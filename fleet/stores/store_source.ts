@@ -1,6 +1,6 @@
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Source, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
-import type { ResourceOf, ResourceStore, StoreChange, StoreEvent, UnreadableResource } from "./port.ts";
+import type { ResourceOf, ResourceStore, StoreChange, StoreEvent, UnreadableResource } from "../resource_store.ts";
 
 /** A resource under its name, or why the stored document is malformed. A malformed resource still exists. */
 export type StoreEntry<K extends ResourceKind> =

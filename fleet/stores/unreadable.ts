@@ -10,7 +10,7 @@ import { FleetError, type FleetErrorOptions } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { annotations, API_VERSION, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../kinds/registry.ts";
-import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "./port.ts";
+import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../resource_store.ts";
 
 /** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
 export interface DocumentParts<K extends ResourceKind> {

@@ -12,9 +12,9 @@ import {
   IDENTITY_ANNOTATION,
   type ResourceKind,
 } from "../../contracts/resource.ts";
-import type { Labels } from "../kinds/kind.ts";
+import type { Labels } from "../kind.ts";
 import { KINDS } from "../kinds/registry.ts";
-import type { ResourceInput, ResourceOf, SpecMembers } from "./port.ts";
+import type { ResourceInput, ResourceOf, SpecMembers } from "../resource_store.ts";
 import { isUnreadable, type MaybeReadable, readable } from "./unreadable.ts";
 
 /** The validated content of a write. */

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { whyLeftAlone } from "../holds.ts";
+import { whyLeftAlone } from "../devices/holds.ts";
 
 export type Absence = "offline" | "on hold" | "retired" | "deleted";
 

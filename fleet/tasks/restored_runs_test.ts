@@ -2,7 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
-import { taskAdvice } from "../kinds/task_run.ts";
+import { taskAdvice } from "./kind.ts";
 import { runName } from "../schedules/schedule_plan.ts";
 import { type RunOrigins, whyNotToStart } from "./restored_runs.ts";
 

@@ -9,7 +9,7 @@ import { FLEETCTL_PROBLEMS_MAX, HOLD_MAX_S } from "../../contracts/limits.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { counted, joined, withDetail } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { UnreadableResource } from "../../fleet/stores/port.ts";
+import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { printable, printableJson } from "../../lib/printable.ts";

@@ -9,7 +9,7 @@ import { labels } from "../../contracts/formats.ts";
 import { COMMAND_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
-import type { Labels } from "../../fleet/kinds/kind.ts";
+import type { Labels } from "../../fleet/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../../fleet/kinds/registry.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { nearestName } from "../manifest/nearest_name.ts";

@@ -9,7 +9,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
 import { conflictError } from "./changes/plan.ts";
 import { writeOnce } from "./changes/write.ts";

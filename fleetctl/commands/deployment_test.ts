@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../contracts/buckets.ts";
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { Labels } from "../../fleet/kinds/kind.ts";
+import type { Labels } from "../../fleet/kind.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
 import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";

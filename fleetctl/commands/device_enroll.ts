@@ -5,7 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
-import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { writtenSecret } from "../../lib/config/written_text.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../lib/identity/identity_settings.ts";
 import { parseServiceKey, type ServiceKey } from "../../lib/identity/service_key.ts";

@@ -10,10 +10,10 @@ import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/d
 import { reasonText } from "../../contracts/hold.ts";
 import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { activeHolds, holdText } from "../../fleet/holds.ts";
+import { activeHolds, holdText } from "../../fleet/devices/holds.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import type { ResourceStore, SpecMembers } from "../../fleet/stores/port.ts";
+import type { ResourceStore, SpecMembers } from "../../fleet/resource_store.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";

@@ -8,7 +8,7 @@ import type { AgentRelease, AgentReleaseSpec } from "../../contracts/agent_relea
 import { devicesInPhase, RELEASE_PHASE_NAMES, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
 import { retryOnConflict, writeOnce } from "./changes/write.ts";

@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
 import { counted } from "../../fleet/display/format.ts";
-import { describeProgress, pendingCount, releaseProgress } from "../../fleet/kinds/agent_release.ts";
+import { describeProgress, pendingCount, releaseProgress } from "../../fleet/releases/kind.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";

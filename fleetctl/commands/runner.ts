@@ -11,8 +11,8 @@ import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/lim
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { recordingStore } from "../../fleet/releases/history.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { storeName } from "../../fleet/stores/active_store.ts";
-import type { OnMalformed } from "../../fleet/stores/port.ts";
+import { storeName } from "../../fleet/access/active_store.ts";
+import type { OnMalformed } from "../../fleet/resource_store.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";

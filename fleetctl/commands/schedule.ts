@@ -10,7 +10,7 @@ import { isTerminalRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { age } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import { placementWarnings } from "../../fleet/kinds/kind.ts";
+import { placementWarnings } from "../../fleet/kind.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { openRequest, openRunName, runName } from "../../fleet/schedules/schedule_plan.ts";
 import { readTicks, tickText } from "../../fleet/schedules/ticks.ts";

@@ -12,7 +12,7 @@ import { ageOf } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks } from "./changes/confirm.ts";

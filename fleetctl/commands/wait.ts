@@ -9,7 +9,7 @@ import { FLEETCTL_PROBLEMS_MAX, WAIT_TIMEOUT_MAX_S } from "../../contracts/limit
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { CONDITIONS_OF_KIND } from "../../fleet/conditions.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import { onAbort } from "../../lib/async.ts";
 import { EXIT, type ExitCode } from "../errors.ts";

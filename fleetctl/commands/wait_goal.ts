@@ -7,8 +7,8 @@ import { InvalidArgumentError } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { CONDITION_REASONS } from "../../fleet/conditions.ts";
-import { releaseProgress } from "../../fleet/kinds/agent_release.ts";
-import type { ResourceOf } from "../../fleet/stores/port.ts";
+import { releaseProgress } from "../../fleet/releases/kind.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { parsePath, type Path, valueText } from "../render/jsonpath.ts";
 import { suggestion } from "./arguments.ts";
 

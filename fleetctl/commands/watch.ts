@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";

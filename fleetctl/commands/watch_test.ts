@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import type { Labels } from "../../fleet/kinds/kind.ts";
+import type { Labels } from "../../fleet/kind.ts";
 import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";

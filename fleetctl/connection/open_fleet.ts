@@ -7,7 +7,7 @@ import { defined } from "../../contracts/defined.ts";
 import { LEADER_WAIT_MS, NATS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import type { OnMalformed } from "../../fleet/stores/port.ts";
+import type { OnMalformed } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { ConnectionSettings } from "./settings.ts";

@@ -16,10 +16,10 @@ import {
   RESOURCE_KINDS,
   type ResourceKind,
 } from "../../contracts/resource.ts";
-import type { Labels } from "../../fleet/kinds/kind.ts";
+import type { Labels } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { namespaceName } from "../../fleet/stores/kubernetes/kubeconfig.ts";
-import type { ResourceOf } from "../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { nearestName } from "./nearest_name.ts";
 
 /** A valid document. The spec lacks those of its kind's `commandFields` that the document omits. */

@@ -10,7 +10,7 @@ import { IMPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { annotations, API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
+import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 

@@ -17,7 +17,7 @@ import {
   type SubjectPermissions,
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT } from "../../fleet/identity/callout_settings.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
 
 export const ACCOUNTS = {

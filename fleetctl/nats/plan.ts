@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import { type Decoded, decodeError, integer, list, object, optional, refined, text } from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
 import { ADMINISTRATORS_MAX, FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX, TOKEN_SCOPES_MAX } from "../../contracts/limits.ts";
-import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/identity/callout_settings.ts";
+import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/callout_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
 /** Where `install.sh --control-plane` keeps the files. */

@@ -7,7 +7,7 @@ import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts"
 import { errorText } from "../../contracts/errors.ts";
 import { absolutePath } from "../../contracts/formats.ts";
 import { CALLOUT_REQUEST_AGE_MAX_MS, ISSUER_KEYS_GAP_MS, ISSUER_KEYS_REFRESH_MS } from "../../contracts/limits.ts";
-import { tokenSettings } from "../../fleet/identity/callout_settings.ts";
+import { tokenSettings } from "../../fleet/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import { natsSecretFiles, natsSettings } from "../../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../../lib/config/bounds.ts";

@@ -6,7 +6,7 @@
  */
 import { createLocalJWKSet, type JSONWebKeySet, type JWTVerifyGetKey } from "jose";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { discoverEndpoint, readIssuerDocument } from "../../lib/identity/issuer.ts";

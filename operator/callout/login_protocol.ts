@@ -8,7 +8,7 @@ import { decodeBytes, object, oneOf, optional, text } from "../../contracts/code
 import { bounded } from "../../contracts/formats.ts";
 import { CALLOUT_REQUEST_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT } from "../../fleet/identity/callout_settings.ts";
+import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
 

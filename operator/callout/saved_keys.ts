@@ -6,7 +6,7 @@
 import { dirname } from "node:path";
 import { isFleetError } from "../../contracts/errors.ts";
 import { ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
-import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { MODE_WORLD_WRITABLE, readGuardedFile } from "../../lib/config/read_config.ts";
 import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";

@@ -7,7 +7,7 @@ import { errors, type JWTPayload, jwtVerify, type JWTVerifyGetKey } from "jose";
 import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
 import { ACCESS_TOKEN_MAX_CHARS, TOKEN_CLOCK_TOLERANCE_MS } from "../../contracts/limits.ts";
-import type { TokenSettings } from "../../fleet/identity/callout_settings.ts";
+import type { TokenSettings } from "../../fleet/callout_settings.ts";
 
 /** `docs/identity.md` says what to do about each. */
 export const REFUSAL_REASONS = [

@@ -9,8 +9,8 @@ import { isTerminalRun } from "../../contracts/task_run.ts";
 import { LEDGER_PREFIX } from "../../fleet/stores/kubernetes/deletion_ledger.ts";
 import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
-import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
 
 /** Whether the entry of a key must stay. */
 export type IsNeeded = (key: string) => boolean;

@@ -21,8 +21,8 @@ import {
 } from "../../contracts/limits.ts";
 import { pause } from "../../lib/async.ts";
 import type { BucketSpace, BucketUsage, BusEntry } from "../../lib/bus/port.ts";
-import { type DeploymentCache, splitKey } from "../deployments/deployment_cache.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
 import { expireDeletions, type Retention, retentions } from "./retention.ts";
 

@@ -14,8 +14,8 @@ import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
-import { DeploymentCache } from "../deployments/deployment_cache.ts";
-import { FleetCache } from "../devices/fleet_cache.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
+import { FleetCache } from "../cache/fleet_cache.ts";
 import { Sweeper, type SweeperContext } from "./sweeper.ts";
 
 const REPORTS = BUCKETS.deploymentStatus;

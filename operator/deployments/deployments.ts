@@ -25,15 +25,15 @@ import {
   stalled,
 } from "../../fleet/conditions.ts";
 import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
-import { isOnHold } from "../../fleet/holds.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
-import { StatusWriter } from "../runtime/status_write.ts";
-import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "./deployment_cache.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
+import { StatusWriter } from "../controller/status_write.ts";
+import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "../cache/deployment_cache.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 
 /**

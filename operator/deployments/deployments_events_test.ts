@@ -5,7 +5,7 @@ import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import { DeploymentCache } from "./deployment_cache.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";

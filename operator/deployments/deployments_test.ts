@@ -1,12 +1,12 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import type { FleetCache } from "../devices/fleet_cache.ts";
-import type { OperatorContext } from "../runtime/context.ts";
-import { DeploymentCache } from "./deployment_cache.ts";
+import type { FleetCache } from "../cache/fleet_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 
 /** A reconciler whose writes are listed as reason of `Ready` and number of targets. */

@@ -19,16 +19,22 @@ import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_d
 import { DESIRED_ENTRIES_MAX, LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { DEPLOYMENT_REREAD_MS } from "../../contracts/limits_deployments.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
-import { activeHolds, holdWaitMs } from "../../fleet/holds.ts";
+import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
-import { isSameSpec } from "../devices/fleet_cache.ts";
-import { deviceMatchesStore } from "../devices/group_source.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import { deviceMatchesStore } from "../cache/group_source.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
-import type { DeploymentCache, HeldEntry } from "./deployment_cache.ts";
-import { type DesiredPlan, firstGeneration, type HeldDesired, nextGeneration, planEntries } from "./desired_plan.ts";
+import { RecentReads } from "../controller/recent_reads.ts";
+import type { DeploymentCache, HeldEntry } from "../cache/deployment_cache.ts";
+import {
+  type DesiredPlan,
+  firstGeneration,
+  type HeldDesired,
+  nextGeneration,
+  planEntries,
+} from "../../fleet/deployments/desired_plan.ts";
 
 const GENERATION_SCHEMA = 1;
 

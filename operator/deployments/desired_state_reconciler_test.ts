@@ -4,7 +4,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
@@ -13,11 +13,11 @@ import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts"
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { ScriptedDevice } from "../../testing/fleet/scripted_device.ts";
 import { scriptedGroups } from "../../testing/fleet/scripted_groups.ts";
-import { FleetCache, holdDocument } from "../devices/fleet_cache.ts";
-import { deviceSpecGroups, type GroupSource } from "../devices/group_source.ts";
+import { FleetCache, holdDocument } from "../cache/fleet_cache.ts";
+import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
-import { DeploymentCache } from "./deployment_cache.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 
 /** A reconciler over buckets in memory; its cache is what a test reads into it. */

@@ -1,7 +1,12 @@
 import { assertEquals } from "@std/assert";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { type DeviceStatus, deviceStatus } from "../../contracts/device_resource.ts";
-import { type DeviceStatusFacts, nextDeviceStatus, nextQuarantined, type UpgradeReport } from "./device_plan.ts";
+import {
+  type DeviceStatusFacts,
+  nextDeviceStatus,
+  nextQuarantined,
+  type UpgradeReport,
+} from "../../fleet/devices/device_plan.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 
 const NOW = Date.UTC(2026, 5, 1);

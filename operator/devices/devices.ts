@@ -15,7 +15,7 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import type { LivenessBounds } from "../../fleet/liveness.ts";
+import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import type { DeviceView } from "../../fleet/rollout/canaries.ts";
 import { attemptIdOf, gateOf } from "../../fleet/rollout/rollout.ts";
@@ -27,11 +27,11 @@ import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
 import type { Releases } from "../releases/releases.ts";
 import type { DeviceAccess } from "../rollout/rollouts.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { WriteThrottle } from "../runtime/status_write.ts";
-import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "./device_plan.ts";
+import { WriteThrottle } from "../controller/status_write.ts";
+import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "../../fleet/devices/device_plan.ts";
 import {
   DEVICE_BUCKETS,
   type DeviceBucket,
@@ -39,9 +39,9 @@ import {
   type HeldDocument,
   holdDocument,
   type ResourceChange,
-} from "./fleet_cache.ts";
-import { deviceMatchesStore, deviceSpecGroups } from "./group_source.ts";
-import { isShared } from "./shared_id.ts";
+} from "../cache/fleet_cache.ts";
+import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
+import { isShared } from "../../fleet/devices/shared_id.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {

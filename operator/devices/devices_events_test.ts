@@ -7,7 +7,7 @@ import { release } from "../../testing/samples/operator_samples.ts";
 import { DEFAULT_BOUNDS } from "../config.ts";
 import { Releases } from "../releases/releases.ts";
 import { Devices } from "./devices.ts";
-import type { DeviceBucket } from "./fleet_cache.ts";
+import type { DeviceBucket } from "../cache/fleet_cache.ts";
 
 /** The device and release controllers, fed by hand. */
 class World extends FakeOperatorContext {

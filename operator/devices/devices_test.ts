@@ -18,7 +18,7 @@ import { Releases } from "../releases/releases.ts";
 import { documentBytes, Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
 import { Devices, type DevicesContext } from "./devices.ts";
-import { type DeviceBucket, FleetCache, holdDocument } from "./fleet_cache.ts";
+import { type DeviceBucket, FleetCache, holdDocument } from "../cache/fleet_cache.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30_000, staleAfterMs: 120_000, lostAfterMs: 1_000_000 };
 const RELEASE = release({ name: "stable" });

@@ -10,7 +10,7 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import type { TaskResult } from "../../fleet/tasks/workload.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import type { UpgradeStatusReport } from "../devices/device_plan.ts";
+import type { UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
 import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { Reconcile } from "../runtime/work_queue.ts";
 import { Histogram } from "./exposition.ts";

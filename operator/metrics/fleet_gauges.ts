@@ -8,12 +8,12 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
-import { effectiveHold } from "../../fleet/kinds/agent_release.ts";
+import { effectiveHold } from "../../fleet/releases/kind.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
-import type { DeploymentCache } from "../deployments/deployment_cache.ts";
-import type { FleetCache } from "../devices/fleet_cache.ts";
+import type { DeploymentCache } from "../cache/deployment_cache.ts";
+import type { FleetCache } from "../cache/fleet_cache.ts";
 import type { Tasks } from "../tasks/tasks.ts";
 import { gauge, type Sample } from "./exposition.ts";
 

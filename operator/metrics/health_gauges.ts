@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { DEVICE_PROBLEMS } from "../../fleet/status/device_health.ts";
+import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { reportedRuns } from "../../fleet/status/task_findings.ts";
 import { gauge, type Sample } from "./exposition.ts";

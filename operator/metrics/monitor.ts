@@ -5,7 +5,7 @@
  */
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import type { Alarms } from "../../fleet/access/alarms.ts";
-import type { DeploymentCache } from "../deployments/deployment_cache.ts";
+import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
 import type { Durations } from "./durations.ts";
 import { gauge } from "./exposition.ts";

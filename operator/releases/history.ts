@@ -20,8 +20,8 @@ import { changeRecords } from "../../fleet/releases/history.ts";
 import { isBehind, nextRollouts, RolloutSnapshot } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { isSameSpec } from "../devices/fleet_cache.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 

@@ -20,11 +20,11 @@ import type { LatestError } from "../../fleet/latest_errors.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
-import { earlier } from "../devices/device_plan.ts";
-import { isSameSpec } from "../devices/fleet_cache.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
-import { StatusWriter } from "../runtime/status_write.ts";
+import { earlier } from "../../fleet/devices/device_plan.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
+import { RecentReads } from "../controller/recent_reads.ts";
+import { StatusWriter } from "../controller/status_write.ts";
 import type { ReleaseHistory } from "./history.ts";
 import { type DeviceAccess, Rollouts } from "../rollout/rollouts.ts";
 

@@ -27,11 +27,11 @@ import { sameJson } from "../../fleet/same_json.ts";
 import { isCanary } from "../../fleet/tasks/targets.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import { isSameSpec } from "../devices/fleet_cache.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
+import { RecentReads } from "../controller/recent_reads.ts";
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
 export interface DeviceAccess {

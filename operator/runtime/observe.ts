@@ -9,7 +9,7 @@ import { isFleetError } from "../../contracts/errors.ts";
 import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { ResourceStore } from "../../fleet/stores/port.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { redactedJson, withControlsEscaped } from "../../lib/printable.ts";

@@ -9,7 +9,7 @@ import { tickKey, type TickRecord } from "../../contracts/history.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/limits.ts";
 import { tickRecords } from "../../fleet/schedules/history.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
 export function recordTicks({ bucket, inform, queue, store, time }: OperatorContext): void {

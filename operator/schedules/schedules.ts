@@ -11,7 +11,7 @@ import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_sche
 import { sameJson } from "../../fleet/same_json.ts";
 import { pastTicksIn, readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
 export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {

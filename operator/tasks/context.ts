@@ -2,7 +2,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
 import type { WatchedTime } from "../runtime/connection_keeper.ts";
-import type { OperatorContext } from "../runtime/context.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
 
 /** Shared by everything in this folder. */

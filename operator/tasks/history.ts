@@ -20,7 +20,7 @@ import {
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { WriteThrottle } from "../runtime/status_write.ts";
+import { WriteThrottle } from "../controller/status_write.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";
 

@@ -6,7 +6,7 @@
  */
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/holds.ts";
+import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import type { Wave } from "../../fleet/tasks/run_state.ts";

@@ -12,7 +12,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { labelsMatch, place } from "../../contracts/placement.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { isOnHold } from "../../fleet/holds.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { isAuthorized } from "../../fleet/tasks/run_state.ts";
 import {
@@ -23,9 +23,9 @@ import {
   TargetCollector,
 } from "../../fleet/tasks/targets.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
-import { type DeviceRecord, holdDocument } from "../devices/fleet_cache.ts";
+import { type DeviceRecord, holdDocument } from "../cache/fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";
-import type { GroupAnswers } from "../devices/group_source.ts";
+import type { GroupAnswers } from "../cache/group_source.ts";
 import type { TaskContext } from "./context.ts";
 
 /** The error code for "authorization cannot be determined". Planning and release are retried. */

@@ -11,7 +11,7 @@ import { absenceOf } from "../../fleet/tasks/absence.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
-import type { OperatorContext, Queue } from "../runtime/context.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
 import { IntentCache, RunCache } from "./caches.ts";
 import type { TaskContext } from "./context.ts";
 import { RunReconciler } from "./reconciler.ts";

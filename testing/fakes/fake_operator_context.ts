@@ -5,15 +5,15 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { ResourceStore, StoreEvent } from "../../fleet/stores/port.ts";
+import type { ResourceStore, StoreEvent } from "../../fleet/resource_store.ts";
 import { sourceEvent } from "../../fleet/stores/store_source.ts";
 import type { WatchEvent } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { type Entry, type Handlers, type SourceEvent, VanishedKeys } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { FleetCache } from "../../operator/devices/fleet_cache.ts";
-import { deviceSpecGroups } from "../../operator/devices/group_source.ts";
-import type { OperatorContext } from "../../operator/runtime/context.ts";
+import { FleetCache } from "../../operator/cache/fleet_cache.ts";
+import { deviceSpecGroups } from "../../operator/cache/group_source.ts";
+import type { OperatorContext } from "../../operator/controller/context.ts";
 import { Interner, MalformedLog } from "../../operator/runtime/documents.ts";
 import type { Reconcile } from "../../operator/runtime/work_queue.ts";
 

@@ -11,7 +11,7 @@ import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../../fleet/stores/embedded.ts";
-import type { ResourceInput, ResourceOf } from "../../fleet/stores/port.ts";
+import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { busFleet } from "../../fleet/access/bus_fleet.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";

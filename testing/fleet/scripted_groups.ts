@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { GroupAnswers, GroupSource } from "../../operator/devices/group_source.ts";
+import type { GroupAnswers, GroupSource } from "../../operator/cache/group_source.ts";
 
 /**
  * Makes a source that nobody need follow.

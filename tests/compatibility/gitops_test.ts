@@ -4,7 +4,7 @@
 import { assertEquals } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
-import { refusedStatus } from "../../operator/runtime/refusals.ts";
+import { refusedStatus } from "../../operator/controller/refusals.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { clusterFleet, manifest, WAIT_MS } from "../integration/kubernetes/cluster_fleet.ts";

@@ -8,7 +8,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_GROUPS_MAX_BYTES, GROUPS_MAX } from "../../contracts/limits.ts";
 import { createLogger } from "../../lib/log.ts";
-import { BucketGroupSource, deviceSpecGroups } from "../../operator/devices/group_source.ts";
+import { BucketGroupSource, deviceSpecGroups } from "../../operator/cache/group_source.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { type BusWorld, bytes } from "./bus_world.ts";
 import { documentOf, followed, GroupsWorld } from "./group_source_world.ts";

@@ -7,7 +7,7 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { Bus, BusAdmin, KvBucket } from "../../lib/bus/port.ts";
 import { createLogger, type Logger } from "../../lib/log.ts";
-import type { GroupSource } from "../../operator/devices/group_source.ts";
+import type { GroupSource } from "../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { type BusWorld, bytes } from "./bus_world.ts";
 

@@ -8,7 +8,7 @@ import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
 import { sameJson } from "../../same_json.ts";
 import { INITIAL_STATUSES } from "../initial_status.ts";
-import type { ResourceOf, StoreChange } from "../port.ts";
+import type { ResourceOf, StoreChange } from "../../resource_store.ts";
 import { resourceOfParts } from "../resource_document.ts";
 import { malformedChange, malformedError } from "../unreadable.ts";
 import type { KubeObject } from "./client.ts";

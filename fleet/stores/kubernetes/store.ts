@@ -20,7 +20,7 @@ import type {
   StoreDelete,
   StoreEvent,
   StoreWrite,
-} from "../port.ts";
+} from "../../resource_store.ts";
 import { type MaybeReadable, readable, remainsOf } from "../unreadable.ts";
 import {
   checkInput,

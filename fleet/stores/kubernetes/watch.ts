@@ -6,7 +6,7 @@
 import { type FleetError, isFleetError } from "../../../contracts/errors.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import { Backoff } from "../../../lib/async.ts";
-import type { StoreEvent } from "../port.ts";
+import type { StoreEvent } from "../../resource_store.ts";
 import type { KubeClient } from "./client.ts";
 import { DeletionLedger, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
 import { changeOf, collectionPath, pluralOf } from "./objects.ts";

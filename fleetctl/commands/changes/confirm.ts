@@ -9,7 +9,7 @@ import { FLEETCTL_PROBLEMS_MAX } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import { counted, partialList } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { MalformedChange, ResourceOf } from "../../../fleet/stores/port.ts";
+import type { MalformedChange, ResourceOf } from "../../../fleet/resource_store.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
 import type { CommandContext } from "../runner.ts";
 import { type Terminal, withProgress } from "../../render/terminal.ts";

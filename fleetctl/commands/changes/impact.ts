@@ -11,7 +11,7 @@ import type { Device, DeviceStatus } from "../../../contracts/device_resource.ts
 import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../../contracts/fleet_deployment.ts";
 import { place } from "../../../contracts/placement.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { grantedGroups, whyLeftAlone } from "../../../fleet/holds.ts";
+import { grantedGroups, whyLeftAlone } from "../../../fleet/devices/holds.ts";
 import type { RolloutStatus } from "../../../contracts/rollout.ts";
 import {
   type AttemptDecision,
@@ -22,7 +22,7 @@ import {
 } from "../../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../../fleet/rollout/canaries.ts";
 import { rolloutIdentity } from "../../../fleet/rollout/rollout.ts";
-import type { ResourceOf } from "../../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../../fleet/resource_store.ts";
 import { isCanary } from "../../../fleet/tasks/targets.ts";
 import { byName } from "../listing.ts";
 

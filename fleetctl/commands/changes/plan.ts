@@ -7,7 +7,7 @@ import { accepts } from "../../../contracts/codec.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { ResourceKind, StoredMetadata } from "../../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import type { ResourceInput, ResourceOf } from "../../../fleet/stores/port.ts";
+import type { ResourceInput, ResourceOf } from "../../../fleet/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { type FieldChange, fieldChanges } from "../../../fleet/display/field_changes.ts";

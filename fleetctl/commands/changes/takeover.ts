@@ -10,7 +10,7 @@ import type { FleetDeployment } from "../../../contracts/fleet_deployment.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { resourceIdentity } from "../../../contracts/resource_identity.ts";
 import type { DeviceReport } from "../../../fleet/fleet_access.ts";
-import { isOnHold } from "../../../fleet/holds.ts";
+import { isOnHold } from "../../../fleet/devices/holds.ts";
 import { byName } from "../listing.ts";
 import { continuedRollout, type FleetState, obstacle, ofKind, type Outlook, outlookIn } from "./impact.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";

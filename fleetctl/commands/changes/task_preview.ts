@@ -11,7 +11,7 @@ import type { TaskRunSpec } from "../../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../../contracts/task_schedule.ts";
 import { type CellValue, type Field, toned } from "../../../fleet/display/blocks.ts";
 import { age, counted, partialList } from "../../../fleet/display/format.ts";
-import { grantedGroups, isOnHold } from "../../../fleet/holds.ts";
+import { grantedGroups, isOnHold } from "../../../fleet/devices/holds.ts";
 import { Ticks, tickText } from "../../../fleet/schedules/ticks.ts";
 import { missingCanaries, TargetCollector } from "../../../fleet/tasks/targets.ts";
 import { indentedLines, renderFields } from "../../render/description.ts";

@@ -8,7 +8,7 @@ import { decodeProtectedHeader, importSPKI, type JWTPayload, jwtVerify } from "j
 import { Buffer } from "node:buffer";
 import { generateKeyPairSync, sign } from "node:crypto";
 import { errorText } from "../../../contracts/errors.ts";
-import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/identity/callout_settings.ts";
+import { type TokenSettings, zitadelTokenSettings } from "../../../fleet/callout_settings.ts";
 import {
   type IdentitySettings,
   ZITADEL_DEVICE_ROLE,

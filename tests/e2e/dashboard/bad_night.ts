@@ -9,7 +9,7 @@ import type { DeviceStatus } from "../../../contracts/device_resource.ts";
 import { tickKey } from "../../../contracts/history.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import type { TaskHistoryRecord } from "../../../contracts/task_run.ts";
-import type { ResourceOf } from "../../../fleet/stores/port.ts";
+import type { ResourceOf } from "../../../fleet/resource_store.ts";
 import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleet/memory_fleet.ts";

@@ -3,11 +3,11 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/bucke
 import { isFleetError } from "../../../contracts/errors.ts";
 import { MARKER_MIN_AGE_MS } from "../../../contracts/limits.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
-import { openStore } from "../../../fleet/stores/open_store.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
 import { bytes, text } from "../../conformance/bus_world.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { withControlPlane } from "../../../fleet/status/control_plane_findings.ts";
-import { replicaCheck } from "../../../operator/runtime/control_plane_checks.ts";
+import { replicaCheck } from "../../../operator/control_plane/checks.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { eventually, NatsCluster, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
 

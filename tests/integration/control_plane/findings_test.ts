@@ -13,7 +13,7 @@ import { silentLogger } from "../../../lib/log.ts";
 import { loadConfig, type OperatorConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
-import { diskCheck } from "../../../operator/runtime/control_plane_checks.ts";
+import { diskCheck } from "../../../operator/control_plane/checks.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
 import { teamPage } from "../../../testing/fleet/team_page.ts";

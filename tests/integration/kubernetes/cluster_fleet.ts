@@ -5,10 +5,10 @@
  */
 import { assertEquals } from "@std/assert";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
-import { claimStore } from "../../../fleet/stores/active_store.ts";
+import { claimStore } from "../../../fleet/access/active_store.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../../fleet/stores/kubernetes/store.ts";
-import { openStore } from "../../../fleet/stores/open_store.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";

@@ -4,7 +4,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { definitionPath } from "../../../fleet/stores/kubernetes/objects.ts";
-import { openStore } from "../../../fleet/stores/open_store.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
 import { EventTaker } from "../../conformance/resource_store_world.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { BRAKE_FAILURES_MIN } from "../../../contracts/limits.ts";
-import { openStore } from "../../../fleet/stores/open_store.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { teamPage } from "../../../testing/fleet/team_page.ts";

@@ -13,7 +13,7 @@ import { silentLogger } from "../../../lib/log.ts";
 import { listen } from "../../../operator/metrics/listener.ts";
 import { Monitor } from "../../../operator/metrics/monitor.ts";
 import type { OperatorOptions } from "../../../operator/operator.ts";
-import { keepAlarm } from "../../../operator/runtime/alarms.ts";
+import { keepAlarm } from "../../../operator/control_plane/alarms.ts";
 import { ScriptedDevice, type ScriptedOutcome } from "../../../testing/fleet/scripted_device.ts";
 import { FIRST_HEARTBEAT, ScriptedSystem, systemStatus } from "../../../testing/fleet/scripted_system.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey, generationKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import type { GroupSource } from "../../../operator/devices/group_source.ts";
+import type { GroupSource } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
 import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";

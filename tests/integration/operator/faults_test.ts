@@ -4,7 +4,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
-import { BucketGroupSource, type GroupSource } from "../../../operator/devices/group_source.ts";
+import { BucketGroupSource, type GroupSource } from "../../../operator/cache/group_source.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { type Fault, FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
 import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import type { SpecMembers } from "../../../fleet/stores/port.ts";
+import type { SpecMembers } from "../../../fleet/resource_store.ts";
 import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { testOnNats } from "./nats_world.ts";

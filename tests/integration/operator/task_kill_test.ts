@@ -1,7 +1,7 @@
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
 import { testOnNats } from "./nats_world.ts";
 import { TaskWorld } from "./task_world.ts";

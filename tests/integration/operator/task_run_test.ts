@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
 import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../../testing/fleet/scripted_system.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

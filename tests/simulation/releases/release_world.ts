@@ -12,7 +12,7 @@ import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { pause } from "../../../lib/async.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/devices/group_source.ts";
+import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
 import { bytesOf, statusOf } from "../../../testing/samples/agent_samples.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";

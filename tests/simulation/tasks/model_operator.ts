@@ -10,8 +10,8 @@ import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../contrac
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
-import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
+import { FleetCache, holdDocument } from "../../../operator/cache/fleet_cache.ts";
+import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
 import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import type { TaskContext } from "../../../operator/tasks/context.ts";

@@ -5,7 +5,7 @@ import { TASK_DEADLINE_MAX_S } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { FleetCache, holdDocument } from "../../../operator/devices/fleet_cache.ts";
+import { FleetCache, holdDocument } from "../../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";

@@ -10,7 +10,7 @@ import { BUCKET_SPECS, BUCKETS, runKey, splitSystemUpgradeKey, systemUpgradeKey 
 import { FleetError } from "../../../contracts/errors.ts";
 import { isTerminalSystemPhase, type SystemUpgradeStatus } from "../../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../../contracts/task_run.ts";
-import type { GroupAnswers } from "../../../operator/devices/group_source.ts";
+import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";

@@ -1,0 +1,50 @@
+/**
+ * What `fleetctl nats init` and the auth callout must agree on: which tokens admit a device, and to which account.
+ *
+ * @module
+ */
+import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/codec.ts";
+import { absolutePath } from "../contracts/formats.ts";
+import { IDENTITY_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
+import { identityWord, issuerUrl } from "../lib/identity/issuer.ts";
+
+/** The NATS account to which the callout admits devices. */
+export const DEVICES_ACCOUNT = "DEVICES";
+
+/** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */
+const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] as const;
+
+/** Claims that every user has or can ask for. Zitadel, for one, puts any requested project into `aud`. */
+const UNPRIVILEGED_CLAIMS = ["aud", "iss"];
+
+export const grantedClaimName = refined(identityWord, (name, path) => {
+  if (!UNPRIVILEGED_CLAIMS.some((claim) => name === claim || `${name}/`.startsWith(`/${claim}/`))) return name;
+  throw decodeError(path, `is "${name}", must be a claim that only an administrator can grant, such as a role`);
+});
+
+export const tokenSettings = object({
+  /** Must equal the token's `iss`. */
+  issuer: issuerUrl,
+  audience: identityWord,
+  /** Default `device_id`. A claim's name is a top-level key, or a JSON Pointer such as `/realm_access/roles`. */
+  deviceIdClaim: optional(identityWord),
+  /** The claim must equal the value, list it, or have it as a key. */
+  requiredClaim: object({ name: grantedClaimName, value: text({ what: "text", maxChars: IDENTITY_TEXT_MAX_CHARS }) }),
+  /** Default RS256. */
+  algorithms: optional(list(oneOf(ALGORITHMS), ALGORITHMS.length, 1)),
+  /** Default: from the issuer's discovery document. */
+  jwksUrl: optional(issuerUrl),
+  /** Where the callout saves the issuer's keys, for a start while the issuer is unreachable. */
+  jwksFile: optional(absolutePath),
+  /** PEM roots for the issuer, trusted in addition to the system's. */
+  caFile: optional(absolutePath),
+});
+
+export type TokenSettings = Decoded<typeof tokenSettings>;
+
+/** Admits the service users that have a project's device role. A user's ID, which it cannot change, is the device ID. */
+export function zitadelTokenSettings(issuer: string, projectId: string): TokenSettings {
+  const requiredClaim = { name: zitadelRolesClaim(projectId), value: ZITADEL_DEVICE_ROLE };
+  return { issuer, audience: projectId, deviceIdClaim: "sub", requiredClaim };
+}

@@ -1,0 +1,225 @@
+/**
+ * The `FleetDeployment` kind.
+ *
+ * @module
+ */
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import {
+  type DeploymentPhase,
+  type DeploymentStatus,
+  type FleetDeployment,
+  fleetDeploymentSpec,
+  fleetDeploymentStatus,
+} from "../../contracts/fleet_deployment.ts";
+import { resourceName } from "../../contracts/formats.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { workloadProblems } from "../../contracts/workload_rules.ts";
+import { shell } from "../../lib/shell_command.ts";
+import {
+  type Advice,
+  type Cell,
+  type CellValue,
+  type Column,
+  type Count,
+  type Field,
+  numberColumn,
+  section,
+  tableBlock,
+  toned,
+} from "../display/blocks.ts";
+import { ageOf, counted, joined } from "../display/format.ts";
+import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
+import {
+  ageColumn,
+  checkPlacementStep,
+  conditionsSection,
+  countsSection,
+  type Description,
+  type KindDefinition,
+  LAST_ERROR_COLUMN,
+  metadataFields,
+  NAME_COLUMN,
+  NO_STATUS_ADVICE,
+  NOT_ACCEPTED_ADVICE,
+  placementColumns,
+  placementFields,
+  placementWarnings,
+} from "../kind.ts";
+
+export const DEPLOYMENT_KIND: KindDefinition<FleetDeployment> = {
+  name: resourceName,
+  spec: fleetDeploymentSpec,
+  status: fleetDeploymentStatus,
+
+  example: `metadata: {name: web}
+spec:
+  allowedGroups: [production]
+  targetSelector: {matchLabels: {site: lab}}
+  podmanV0:
+    containers:
+      - {name: app, image: "registry.example/shop/app:1.4", ports: [{containerPort: 8080, hostPort: 8080}]}`,
+  specProblems: ({ podmanV0 }, path) => workloadProblems(podmanV0, `${path}.podmanV0`),
+  applyWarnings: placementWarnings,
+
+  singular: "deployment",
+  plural: "deployments",
+  aliases: ["deploy", "fdeploy"],
+  summary: "a set of containers, and the devices that should run them",
+  emptyHint: "see 'fleetctl apply --help' for an example",
+  deleteHint: "devices remove a deleted deployment's containers as soon as they are online; named volumes are kept",
+
+  columns: (nowMs) => [
+    NAME_COLUMN,
+    numberColumn("GEN", ({ metadata }) => metadata.generation),
+    { title: "STATE", cell: stateCell },
+    { title: "READY", align: "right", cell: ({ status }) => status && `${status.ready}/${status.targets}` },
+    numberColumn("PENDING", ({ status }) => status?.pending, "busy"),
+    numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
+    LAST_ERROR_COLUMN,
+    ageColumn(nowMs),
+  ],
+  wideColumns: [
+    { title: "IMAGES", cell: ({ spec }) => spec.podmanV0?.containers.map(({ image }) => image).join(",") },
+    ...placementColumns(({ spec }: FleetDeployment) => spec),
+  ],
+  describe,
+};
+
+const STATE_TONES = {
+  New: "faint",
+  NotAccepted: "bad",
+  Placing: "busy",
+  NoTargets: "faint",
+  Ready: "good",
+  Pending: "busy",
+  Degraded: "bad",
+} as const;
+
+export function deploymentState({ metadata, status }: FleetDeployment): keyof typeof STATE_TONES {
+  // Counts for an older spec say nothing about this one.
+  if (status === undefined || status.observedGeneration !== metadata.generation) return "New";
+  const condition = (type: string) => status.conditions?.find((known) => known.type === type);
+  if (condition("Accepted")?.status === "False") return "NotAccepted";
+  if (condition("Ready")?.reason === "Placing") return "Placing";
+  if (status.targets === 0) return "NoTargets";
+  if (status.failed > 0) return "Degraded";
+  return status.ready === status.targets ? "Ready" : "Pending";
+}
+
+function stateCell(deployment: FleetDeployment): Cell {
+  const state = deploymentState(deployment);
+  return { text: state, tone: STATE_TONES[state] };
+}
+
+const CONTAINER_COLUMNS: readonly Column<WorkloadContainer>[] = [
+  { title: "NAME", cell: ({ name }) => name },
+  { title: "IMAGE", cell: ({ image }) => image },
+  { title: "PORTS", cell: portsText },
+  { title: "RESTART", cell: ({ restartPolicy }) => restartPolicy ?? "always" },
+];
+
+function portsText({ ports = [] }: WorkloadContainer): string | undefined {
+  const mappings = ports.map(({ containerPort, hostIp, hostPort, protocol = "tcp" }) => {
+    const host = hostIp === undefined ? hostPort : `${hostIp}:${hostPort}`;
+    return `${host}->${containerPort}${protocol === "tcp" ? "" : `/${protocol}`}`;
+  });
+  return joined(mappings, ",");
+}
+
+function describe(deployment: FleetDeployment, nowMs: number): Description {
+  const { metadata, spec, status } = deployment;
+  const fields: Field[] = [
+    ...metadataFields(metadata, nowMs),
+    ["UID", metadata.uid],
+    ["Generation", String(metadata.generation)],
+    ["On devices", metadata.annotations && identityText(metadata)],
+    ...placementFields(spec),
+    ["State", stateCell(deployment)],
+    ["Last error", toned(status?.lastError, "bad")],
+  ];
+  const counts: Count[] = status === undefined ? [] : [
+    ["targets", status.targets],
+    ["ready", status.ready, "good"],
+    ["pending", status.pending, "busy"],
+    ["failed", status.failed, "bad"],
+  ];
+  return {
+    data: { deployment, state: deploymentState(deployment) },
+    blocks: [
+      { fields },
+      section("Containers", tableBlock(spec.podmanV0.containers, CONTAINER_COLUMNS)),
+      countsSection(shell`fleetctl deployment devices ${metadata.name}`, counts),
+      conditionsSection(status?.conditions, nowMs),
+    ],
+    advice: deploymentAdvice(deployment),
+  };
+}
+
+export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
+  const { metadata: { name }, spec, status: { failed = 0, pending = 0 } = {} } = deployment;
+  switch (deploymentState(deployment)) {
+    case "New":
+      return [NO_STATUS_ADVICE];
+    case "NotAccepted":
+      return [NOT_ACCEPTED_ADVICE];
+    case "NoTargets":
+      return [{
+        code: "NoTargets",
+        problem: "No device matches its groups and labels",
+        steps: [checkPlacementStep(spec)],
+      }];
+    case "Degraded":
+      return [{
+        code: "DevicesFailed",
+        problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
+        steps: [
+          `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
+          "find the cause: fleetctl describe device NAME",
+          "fix the image, registry or device (the agent retries automatically), or apply a corrected spec",
+        ],
+      }];
+    case "Pending":
+      return [{
+        code: "Pending",
+        problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,
+        steps: [`check whether they are online: ${shell`fleetctl deployment devices ${name} --phase pending`}`],
+      }];
+    default:
+      return [];
+  }
+}
+
+const PHASE_TONES = { pending: "busy", progressing: "busy", ready: "good", failed: "bad" } as const;
+
+export function deploymentPhaseCell(phase: DeploymentPhase | undefined): CellValue {
+  return phase && toned(phase, PHASE_TONES[phase]);
+}
+
+/** What a device reports about one deployment. */
+export function deploymentStatusColumns(nowMs: number): Column<DeploymentOnDevice>[] {
+  return [
+    {
+      title: "PHASE",
+      cell: ({ status }) =>
+        status.kind === "unreadable" ? toned("unreadable", "bad") : deploymentPhaseCell(reportedValue(status)?.phase),
+    },
+    { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
+    { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },
+    { title: "OK", align: "right", cell: ({ status }) => status.kind === "value" ? okText(status.value) : undefined },
+    {
+      title: "ERROR",
+      cuttable: true,
+      cell: ({ status }) => status.kind === "unreadable" ? status.problem : reportedValue(status)?.error,
+    },
+  ];
+}
+
+function okText({ containers }: DeploymentStatus): string {
+  const ok = containers.filter(({ state }) => state === "running" || state === "completed");
+  return `${ok.length}/${containers.length}`;
+}
+
+function identityText(metadata: FleetDeployment["metadata"]): string {
+  const { generation, uid } = resourceIdentity(metadata);
+  return `${uid}, generation ${generation}`;
+}

@@ -1,0 +1,393 @@
+/**
+ * Diagnoses a device for the person on call.
+ *
+ * @module
+ */
+import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import {
+  CREDENTIALS_EXPIRY_WARNING_MS,
+  INSTALL_RESERVE_BYTES,
+  INTENT_PENDING_WARNING_MS,
+  NOT_RETRIED_MAX,
+  STALE_AFTER_HEARTBEATS,
+} from "../../contracts/limits.ts";
+import type { ReadinessStep } from "../../contracts/readiness.ts";
+import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
+import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { Advice } from "../display/blocks.ts";
+import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
+import { reportedValue } from "../fleet_access.ts";
+import { activeHolds, holdText } from "./holds.ts";
+import { fullDisks, isClockWrong } from "../vitals.ts";
+import type { DeviceDetails } from "./sections.ts";
+import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
+
+const AGENT_CONFIG = "/etc/harmony-fleet/agent.json";
+const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
+const CHECK_AGENT_LOG = "on the device: journalctl -u fleet-agent --since -10m";
+const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";
+const CHECK_UPDATER = [
+  "on the device, as root: systemctl status fleet-updater",
+  "if 'fleet-updater status' reports a corrupt journal: fleet-updater repair",
+];
+
+/** Problems that need a site visit come first. Empty for a healthy device. */
+export function deviceAdvice(details: DeviceDetails): Advice[] {
+  const { metadata: { name }, spec, status } = details.device;
+  if (spec.retired !== undefined) {
+    return [
+      advise("Retired", "The device is retired, so nothing targets it", [
+        `to undo: ${shell`fleetctl device reinstate ${name}`}`,
+      ]),
+    ];
+  }
+  if (status === undefined) {
+    const problem = "The operator has not processed this device yet, or no agent has ever reported under this name";
+    return [advise("NoStatus", problem, [...NO_STATUS_ADVICE.steps, CHECK_NAME])];
+  }
+  return [
+    quarantine(status),
+    sharedId(status, details),
+    ...activeHolds(details.device, details.nowMs).map((hold) =>
+      advise("OnHold", `The device is on hold ${holdText(hold)}`, [
+        `to end it early: ${
+          hold.isLocal ? "fleet-updater unhold, as root on the device" : shell`fleetctl device unhold ${name}`
+        }`,
+      ])
+    ),
+    silence(status, details),
+    startup(status),
+    restarting(status),
+    failedUpgrade(status),
+    rollback(status, details),
+    blockedRelease(status, details),
+    ...workloadAdvice(details),
+    failedSystemUpgrade(details),
+    failedPackage(status),
+    ...vitalsAdvice(details),
+  ].filter((advice) => advice !== undefined);
+}
+
+function advise(code: string, problem: string, steps: readonly string[] = []): Advice {
+  return { code, problem, steps };
+}
+
+function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
+  if (!quarantined) return undefined;
+  const cause = withDetail("The updater could not restore the previous agent", upgrade?.reason);
+  return advise("Quarantined", `${cause}, and rejects all upgrades until root repairs it on the device`, [
+    "on the device, as root: fleet-updater status",
+    "restore the previous agent and lift the quarantine: fleet-updater repair",
+    "wait until it is Online: fleetctl watch devices",
+  ]);
+}
+
+function failedPackage({ packageProblem }: DeviceStatus): Advice | undefined {
+  if (packageProblem === undefined) return undefined;
+  return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
+    "fix the cause or publish a fixed package, then start 'fleetctl task run'",
+    "on the device: journalctl -u fleet-updater-takeover -u fleet-updater",
+  ]);
+}
+
+function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): Advice | undefined {
+  if (sharedIdSince === undefined) return undefined;
+  const { name } = device.metadata;
+  return advise(
+    "SharedId",
+    `Two machines have been reporting as ${name} since ${sharedIdSince}; upgrades are on hold`,
+    [
+      "find the duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
+      `confirm that only one machine is left: ${shell`fleetctl device confirm ${name}`}`,
+    ],
+  );
+}
+
+function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+  const seen = heartbeat.kind === "value"
+    ? `last heartbeat ${age(nowMs - heartbeat.receivedAtMs)} ago`
+    : "no heartbeat on record";
+  if (status.liveness === "Lost") {
+    const upgrade = withDetail("an upgrade", status.upgrade?.phase);
+    return advise("Lost", `The device stopped reporting during ${upgrade} that should have ended by now; ${seen}`, [
+      "restore power and network; the updater recovers automatically at boot",
+      "on the device, as root: fleet-updater status",
+      "on the device, as root: journalctl -u fleet-updater -u fleet-agent --since -1h",
+    ]);
+  }
+  if (status.liveness !== "Stale") return undefined;
+  return advise("Stale", `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats; ${seen}`, [
+    "if many devices are stale, check NATS and the network first: fleetctl get devices",
+    "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
+    "on the device: systemctl status fleet-agent",
+  ]);
+}
+
+const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly string[]>>> = {
+  lock: [
+    "a second fleet-agent is running on the device; stop the one that 'systemctl status fleet-agent' does not list",
+  ],
+  config: [`on the device, list the errors in ${AGENT_CONFIG}: fleet-agent --self-test`],
+  podman: ["on the device: systemctl status podman.socket"],
+  clock: [CHECK_CLOCK],
+  tls: [`check the server's certificate against caFile in ${AGENT_CONFIG}, and check the device's clock`],
+  nats: [`check the device's login in ${AGENT_CONFIG}, and its permissions on the server`],
+  buckets: ["check that fleet-operator has created the buckets, and that the device's login may read them"],
+  updater: CHECK_UPDATER,
+  version: ["the running agent is not the version being activated; on the device, as root: fleet-updater status"],
+  snapshot: ["NATS is responding slowly, so check the server's load; the agent retries automatically"],
+};
+
+function startup({ step, blocked, updaterVersion }: DeviceStatus): Advice | undefined {
+  if (step === undefined || step === "ready") {
+    if (blocked === undefined) return undefined;
+    const steps = updaterVersion === undefined ? CHECK_UPDATER : [CHECK_AGENT_LOG];
+    return advise("Blocked", `The agent is running but blocked: ${blocked}`, steps);
+  }
+  return advise(
+    step === "updater" ? "UpdaterUnavailable" : "NotReady",
+    withCause(`The agent is not ready; it is waiting at step ${step}`, blocked),
+    STARTUP_STEPS[step] ?? [CHECK_AGENT_LOG],
+  );
+}
+
+function restarting({ restartingSince: since }: DeviceStatus): Advice | undefined {
+  if (since === undefined) return undefined;
+  return advise("Restarting", `The agent has kept restarting since ${since}`, [CHECK_AGENT_LOG]);
+}
+
+function failedUpgrade(status: DeviceStatus): Advice | undefined {
+  const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
+  if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
+  const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
+  if (earlier !== undefined || upgrade?.phase !== "failed") {
+    const how = joined([earlier?.reason, earlier?.releaseName && `as ${earlier.releaseName}`]);
+    const failure = withDetail(`Release ${desiredRelease} failed here earlier`, how);
+    return advise(desiredReason, withCause(`${failure} and is not retried automatically`, earlier?.error), [
+      `fix the cause, then retry: ${shell`fleetctl release retry ${desiredRelease}`}`,
+    ]);
+  }
+  const failure = withDetail(`The upgrade to ${upgrade.targetVersion ?? "the new version"} failed`, upgrade.reason);
+  const outcome = desiredReason === "RolledBack"
+    ? "and was rolled back; the previous agent is running again"
+    : "before the switch; the previous agent never stopped";
+  return advise(desiredReason, `${failure} ${outcome}`, failureSteps(upgrade));
+}
+
+function failureSteps({ failureClass, releaseName = "NAME" }: DeviceUpgrade): string[] {
+  const retry = `then retry, which is not automatic: ${shell`fleetctl release retry ${releaseName}`}`;
+  switch (failureClass) {
+    case "version":
+      return [
+        "the new binary is at fault; read the post-mortem above",
+        `keep it from reaching more devices: ${shell`fleetctl release pause ${releaseName}`}`,
+        "fix it and release a new version",
+      ];
+    case "environment":
+      return ["fix the device's environment: network, NATS, DNS, TLS, disk or clock", retry];
+    case "policy":
+      return [
+        "the artifact does not match the release",
+        `check url, sha256, maxBytes and version: ${shell`fleetctl get release ${releaseName} -o yaml`}`,
+        "apply the corrected release; devices try a corrected artifact immediately",
+      ];
+    default:
+      return ["report this as a bug, with the device's log: journalctl -u fleet-updater --since -1h", retry];
+  }
+}
+
+function rollback({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails): Advice | undefined {
+  if (upgrade?.phase !== "rolling-back" || liveness !== "Online") return undefined;
+  const problem = `The updater has been restoring the previous agent for ${ageOf(upgrade.updatedAt, nowMs)}`;
+  return advise("RollingBack", withDetail(problem, upgrade.reason), [
+    "wait: it retries for as long as the network, NATS or the clock keeps that agent from starting",
+    "to step in, on the device, as root: fleet-updater repair",
+  ]);
+}
+
+/** Why no release reaches the device, or why it cannot install the one that does. */
+function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
+  if (status.quarantined) return undefined;
+  const { desiredReason: code, desiredRelease = "NAME", tiedReleases = [], capabilities = [] } = status;
+  const { metadata: { name }, spec: { groups } } = details.device;
+  switch (code) {
+    case "NoGroups":
+      return advise(code, "The device is not in any group, so nothing can target it", [
+        `export it: ${shell`fleetctl get device ${name} -o yaml > ${name}.yaml`}`,
+        `add a group to spec.groups, and preview the change: ${shell`fleetctl apply -f ${name}.yaml --dry-run`}`,
+        `apply it: ${shell`fleetctl apply -f ${name}.yaml`}`,
+      ]);
+    case "NoRelease":
+      return advise(code, `No release matches the device's ${withDetail("groups", joined(groups))} and labels`, [
+        "check allowedGroups and targetSelector: fleetctl get releases -o yaml",
+      ]);
+    case "Conflict":
+      return advise(code, `Releases ${tiedReleases.join(", ")} have the same priority, so none is installed`, [
+        BREAK_TIE_STEP,
+      ]);
+    case "ReleaseUnreadable":
+      return advise(code, "The operator cannot read this device's release, so the device keeps its current agent", [
+        "find the unreadable release: fleetctl get releases",
+        "delete it and apply it again, or upgrade fleet-operator",
+      ]);
+    case "SourceForm":
+      return advise(code, "The agent runs from a source checkout, which cannot be upgraded", [
+        "install a built agent with install.sh",
+      ]);
+    case "NoArtifact": {
+      const needed = `${status.arch ?? "this architecture"}, build type ${status.form ?? "unknown"}`;
+      return advise(code, `Release ${desiredRelease} has no artifact for ${needed}`, [
+        `add one to spec.artifacts: ${shell`fleetctl get release ${desiredRelease} -o yaml`}`,
+      ]);
+    }
+    case "TooManyFailures":
+      return advise(code, `${NOT_RETRIED_MAX} existing releases have failed on this device, so it gets no more`, [
+        "delete the releases you no longer need: fleetctl get releases",
+      ]);
+    case "UpdaterTooOld":
+      return advise(code, `The updater cannot fetch this kind of URL; it supports ${joined(capabilities) ?? "none"}`, [
+        UPGRADE_UPDATER_STEP,
+        "or give the release an https URL",
+      ]);
+    case "UpdaterUnavailable":
+      // At that step, startup() has already said so in more detail.
+      return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
+    case "Paused":
+      return advise(code, `Release ${desiredRelease} is paused`, [
+        `resume it: ${shell`fleetctl release resume ${desiredRelease}`}`,
+      ]);
+    case "WaitingForCanaries":
+    case "ReleaseHeld":
+    case "Queued": {
+      const why = { WaitingForCanaries: "waits for its canaries", ReleaseHeld: "is held", Queued: "has a maxInFlight" };
+      return advise(code, `Release ${desiredRelease} ${why[code]}, so this device has not started its upgrade`, [
+        `see its progress: ${shell`fleetctl release status ${desiredRelease}`}`,
+      ]);
+    }
+    case "NoDeviceInfo":
+      return advise(code, "No agent has reported under this name", [CHECK_NAME]);
+    case "Pending":
+      return status.liveness === "Online" ? ignoredIntent(details) : undefined;
+    default:
+      return undefined;
+  }
+}
+
+function ignoredIntent({ upgradeIntent, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+  if (upgradeIntent.kind !== "value" || reportedValue(heartbeat)?.deferred !== undefined) return undefined;
+  const waitedMs = nowMs - upgradeIntent.receivedAtMs;
+  if (waitedMs < INTENT_PENDING_WARNING_MS) return undefined;
+  return advise("Pending", `The device is online but has not started an upgrade sent ${age(waitedMs)} ago`, [
+    CHECK_AGENT_LOG,
+  ]);
+}
+
+interface WorkloadHelp {
+  readonly steps: readonly string[];
+  readonly retries?: true;
+}
+
+const INSPECT_CONTAINERS: WorkloadHelp = {
+  steps: ["on the device, as the agent's user: podman ps --all; podman logs NAME"],
+  retries: true,
+};
+
+/** Reasons for which inspecting the containers would not help. */
+const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
+  PodmanDisabled: {
+    steps: [
+      `on the device: set "podman": {"enabled": true} in ${AGENT_CONFIG}, then systemctl restart fleet-agent`,
+      "or change the deployment so that it does not target this device",
+    ],
+  },
+  UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
+  InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
+  SecretMissing: { steps: ["on the device, as the agent's user: podman secret create NAME FILE"], retries: true },
+};
+
+export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
+  return deployments.found.flatMap(({ deploymentId, desired, status }) => {
+    if (status.kind !== "value" || status.value.phase !== "failed") return [];
+    const { containers, error, name = deploymentId, reason } = status.value;
+    const failed = containers.filter(({ state }) => state === "failed").map((container) => container.name);
+    const { steps, retries } = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
+    const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
+    return advise("DeploymentFailed", withCause(problem, error ?? reason), [
+      ...(desired.kind === "absent"
+        ? []
+        : [`see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`]),
+      ...steps,
+    ]);
+  });
+}
+
+const FIX_PACKAGES = "wait for a fixed package, or repair it on the device, as root: apt-get --fix-broken install";
+const FIND_CONFLICT = "on the device, find the package to hold, pin or fix: apt-get -s full-upgrade";
+
+/** The other reasons clear up without help, or need more explanation than one line. */
+const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>>> = {
+  DiskFull: "free up space on that file system, as root: apt-get clean; apt autoremove --purge",
+  ReadOnlyFileSystem: "mount it if it is not mounted; otherwise check dmesg, because the disk may be failing",
+  DpkgBroken: FIX_PACKAGES,
+  UpgradeFailed: FIX_PACKAGES,
+  UpgradeTimedOut: FIX_PACKAGES,
+  AuditFailed: FIX_PACKAGES,
+  SimulationFailed: FIND_CONFLICT,
+  ProtectedRemoval: FIND_CONFLICT,
+  IndexRefreshFailed: "fix or remove the unreachable repository in /etc/apt/sources.list*",
+  SignatureInvalid: "install the repository's new keyring on the device",
+  RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list",
+};
+
+/** Only the latest upgrade counts: a success supersedes earlier failures. */
+function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice | undefined {
+  const [latest] = systemUpgrades.found.flatMap(({ status }) => reportedValue(status) ?? []);
+  if (latest?.phase !== "failed") return undefined;
+  const { error, reason = "Internal" } = latest;
+  return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
+    SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/operations/system-upgrades.md`,
+    `then start a new task: ${shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`}`,
+  ]);
+}
+
+function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
+  if (heartbeat.kind !== "value") return;
+  const { deferred, vitals } = heartbeat.value;
+  const { clockSkewMs = 0, credentialsExpireAt, freeBytes, loginInClear } = vitals;
+  if (deferred !== undefined) {
+    const { since, reason } = deferred;
+    yield advise("Deferred", `An upgrade has been deferred since ${since} (${reason}); it starts when that clears`);
+  }
+  if (isClockWrong(vitals)) {
+    yield advise("ClockWrong", `The device's clock is ${clockSkewText(clockSkewMs)}`, [CHECK_CLOCK]);
+  }
+  for (const mount of fullDisks(vitals)) {
+    yield advise(
+      "DiskFull",
+      `${mount} has ${byteSize(freeBytes[mount] ?? 0)} free, below the ${byteSize(INSTALL_RESERVE_BYTES)} reserve`,
+      [
+        `on the device, see what uses the space: ${shell`du -xh ${mount} | sort -h | tail`}`,
+        "old agent binaries in /usr/lib/harmony-fleet can be removed; keep the current and the previous one",
+      ],
+    );
+  }
+  if (loginInClear) {
+    yield advise("LoginInClear", `The device's ${CLEAR_LOGIN}`, [
+      `${CLEAR_LOGIN_HINT} (nats.servers in ${AGENT_CONFIG} on the device)`,
+    ]);
+  }
+  const leftMs = credentialsExpireAt === undefined ? Infinity : Date.parse(credentialsExpireAt) - nowMs;
+  if (leftMs < CREDENTIALS_EXPIRY_WARNING_MS) {
+    const problem = `A credential or certificate ${leftMs < 0 ? "expired" : "expires"} at ${credentialsExpireAt}`;
+    yield advise("CredentialsExpire", problem, ["renew it, or the device will be unable to reconnect"]);
+  }
+}
+
+export function clockSkewText(skewMs: number): string {
+  return `${duration(Math.abs(skewMs))} ${skewMs < 0 ? "behind" : "ahead of"} the server`;
+}
+
+function withCause(problem: string, cause: string | undefined): string {
+  return cause === undefined ? problem : `${problem}: ${cause}`;
+}

@@ -1,0 +1,206 @@
+/**
+ * Decides whether a device is healthy. Each state in a closed list is judged here by name, so a new one does not compile
+ * until somebody has judged it, and one from a newer program is a problem. The verdict does not depend on the time, which
+ * lets it be counted when the device changes.
+ *
+ * @module
+ */
+import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
+import type { DeferReason } from "../../contracts/device_blockers.ts";
+import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
+import type { Condition } from "../../contracts/resource.ts";
+import type { ConditionType } from "../conditions.ts";
+import { joined } from "../display/format.ts";
+import type { DesiredReason } from "../releases/attempt.ts";
+import { conditionOf, type FindingCode } from "../status/finding.ts";
+
+/** One fault tends to show as several of these, so a device is reported for the first alone. */
+const SYMPTOMS = [
+  "DevicesSilent",
+  "ReportsUnreadable",
+  "DevicesNeverSeen",
+  "DisksFull",
+  "AgentsNotReady",
+  "UpdatersUnreachable",
+  "AgentsRestarting",
+  "AgentsBlocked",
+  "ClocksWrong",
+] as const;
+
+/** The findings in which a device can appear. Those after the symptoms each need a remedy of their own. */
+export const DEVICE_PROBLEMS = [
+  ...SYMPTOMS,
+  "DevicesQuarantined",
+  "ReleaseFailing",
+  "DevicesIneligible",
+  "Conflict",
+  "Unreadable",
+  "UpdaterPackageFailed",
+  "SharedId",
+  "GroupsUnknown",
+  "DevicesUngrouped",
+  "LoginInClear",
+  "UnknownState",
+] as const satisfies readonly FindingCode[];
+export type DeviceProblemCode = (typeof DEVICE_PROBLEMS)[number];
+
+export interface DeviceProblem {
+  readonly code: DeviceProblemCode;
+  /** May quote the device. */
+  readonly detail?: string | undefined;
+  readonly since?: string | undefined;
+}
+
+/** Null is healthy. */
+type Verdicts<State extends string> = Readonly<Record<State, DeviceProblemCode | null>>;
+
+const LIVENESS_VERDICTS: Verdicts<Liveness> = {
+  Online: null,
+  Stale: "DevicesSilent",
+  Lost: "DevicesSilent",
+  Unknown: "DevicesNeverSeen",
+};
+
+const REASON_VERDICTS: Verdicts<DesiredReason> = {
+  UpToDate: null,
+  NoRelease: null,
+  OnHold: null,
+  Retired: null,
+  // The device waits for its release, which has a finding if that takes too long.
+  Pending: null,
+  Upgrading: null,
+  Queued: null,
+  WaitingForCanaries: null,
+  Paused: null,
+  ReleaseHeld: null,
+
+  NoGroups: "DevicesUngrouped",
+  Conflict: "Conflict",
+  ReleaseUnreadable: "Unreadable",
+  Quarantined: "DevicesQuarantined",
+  SharedId: "SharedId",
+  Failed: "ReleaseFailing",
+  RolledBack: "ReleaseFailing",
+  TooManyFailures: "ReleaseFailing",
+  NoDeviceInfo: "DevicesNeverSeen",
+  SourceForm: "DevicesIneligible",
+  NoArtifact: "DevicesIneligible",
+  UpdaterTooOld: "DevicesIneligible",
+  UpdaterUnavailable: "UpdatersUnreachable",
+};
+
+const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
+  UpdaterBusy: null,
+  OnHold: null,
+  UpdaterUnavailable: "UpdatersUnreachable",
+  UpdaterQuarantined: "AgentsBlocked",
+  UpdaterRefused: "AgentsBlocked",
+  AgentNotReady: "AgentsNotReady",
+  ClockInsane: "ClocksWrong",
+  DiskLow: "DisksFull",
+};
+
+/** A device has each of these only while it applies. Any other type is unknown on a device. */
+const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
+  OnHold: null,
+  Accepted: "Unreadable",
+  Stalled: "Unreadable",
+  Conflict: "Conflict",
+  DocumentsReadable: "ReportsUnreadable",
+  GroupsKnown: "GroupsUnknown",
+  UniqueId: "SharedId",
+  LoginInClear: "LoginInClear",
+};
+
+/** Includes `Unknown` devices that have reported before: a restart of NATS erases the heartbeats of silent devices. */
+export function isSilent({ agentVersion, liveness }: DeviceStatus): boolean {
+  return liveness === "Unknown" ? agentVersion !== undefined : liveness !== "Online";
+}
+
+/** Empty if the device is known to be healthy, or is retired. Each code appears once. */
+export function deviceProblems(device: Device): DeviceProblem[] {
+  const { metadata, spec, status } = device;
+  if (spec.retired !== undefined) return [];
+  if (status === undefined) return [{ code: "DevicesNeverSeen", since: metadata.creationTimestamp }];
+  const found = signs(status).filter((sign) => sign !== undefined).filter(({ code }) => !isExplained(code, device));
+  if (found.length === 0) return found;
+  const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
+  return found.filter(({ code }, index) =>
+    (code === symptom || !isSymptom(code)) &&
+    found.findIndex((sign) => sign.code === code) === index
+  );
+}
+
+/** Whether the problem can keep an agent from doing its work. */
+export function isSymptom(code: DeviceProblemCode): boolean {
+  return SYMPTOMS.some((symptom) => symptom === code);
+}
+
+/** Where two have the same code, the more telling one comes first. */
+function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
+  const { blocked, desiredReason, fullDisks, liveness, packageProblem, restartingSince, sharedIdSince, step } = status;
+  const isReady = step === undefined || step === "ready";
+  const sign = (applies: unknown, code: DeviceProblemCode | null, detail?: string, since?: string) =>
+    applies && code !== null ? { code, detail, since } : undefined;
+  const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
+  // Every upgrade starts an agent.
+  const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
+  return [
+    sign(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
+    sign(status.agentVersion === undefined, "DevicesNeverSeen"),
+    sign(fullDisks?.length, "DisksFull", fullDisks?.join(", ")),
+    sign(hasNoUpdater, "UpdatersUnreachable", blocked),
+    sign(
+      !isReady && !isStarting && !hasNoUpdater,
+      "AgentsNotReady",
+      joined([`waiting at step ${step}`, blocked], ": "),
+    ),
+    sign(restartingSince, "AgentsRestarting", undefined, restartingSince),
+    sign(blocked !== undefined && !hasNoUpdater, "AgentsBlocked", blocked),
+    sign(status.clockWrong, "ClocksWrong"),
+    sign(status.quarantined, "DevicesQuarantined"),
+    sign(packageProblem !== undefined, "UpdaterPackageFailed", packageProblem),
+    ...status.conditions?.map(conditionSign) ?? [],
+    sign(sharedIdSince, "SharedId", undefined, sharedIdSince),
+    desiredReason === undefined ? undefined : judged(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
+  ];
+}
+
+function conditionSign({ lastTransitionTime, message, reason, type }: Condition): DeviceProblem | undefined {
+  const isKnown = Object.hasOwn(CONDITION_VERDICTS, type);
+  const sign = type === "UpgradeDeferred"
+    ? judged(DEFERRAL_VERDICTS, reason, `an upgrade is deferred (${reason})`)
+    : judged(CONDITION_VERDICTS, type, isKnown ? message : `condition ${type} (${reason}): ${message}`);
+  return sign && { ...sign, since: lastTransitionTime };
+}
+
+function judged(verdicts: Partial<Verdicts<string>>, state: string, detail: string): DeviceProblem | undefined {
+  const code = Object.hasOwn(verdicts, state) ? verdicts[state] : "UnknownState";
+  return code ? { code, detail } : undefined;
+}
+
+/** Whether something else about the device accounts for the sign. */
+function isExplained(code: DeviceProblemCode, device: Device): boolean {
+  if (code === "AgentsBlocked") return device.status?.quarantined === true;
+  // Two machines that take turns look like one that restarts.
+  if (code === "AgentsRestarting") return device.status?.sharedIdSince !== undefined;
+  // Whoever works on a held device may stop its updater.
+  return code === "UpdatersUnreachable" && isHeld(device);
+}
+
+/** As the operator last saw it. */
+export function isHeld(device: Device): boolean {
+  return conditionOf(device, "OnHold") !== undefined;
+}
+
+function isOpen(phase: UpgradePhase | undefined): boolean {
+  return phase !== undefined && !isTerminalPhase(phase);
+}
+
+/** Since when the device has been in one phase of an upgrade, if nothing explains a delay. */
+export function upgradingSinceMs(device: Device, problems: readonly DeviceProblem[]): number | undefined {
+  const { spec, status } = device;
+  if (status?.upgrade === undefined || !isOpen(status.upgrade.phase) || spec.retired !== undefined) return undefined;
+  if (isHeld(device) || problems.some(({ code }) => isSymptom(code))) return undefined;
+  return Math.max(Date.parse(status.upgrade.updatedAt), Date.parse(status.livenessSince));
+}

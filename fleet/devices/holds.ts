@@ -1,0 +1,50 @@
+/**
+ * Which devices are left alone: for a while by a hold, or for good by retirement.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { DeviceHold } from "../../contracts/hold.ts";
+import { HOLD_LOOK_MS } from "../../contracts/limits.ts";
+
+export interface ActiveHold extends DeviceHold {
+  /** Set on the device, where alone it can be ended early. */
+  readonly isLocal: boolean;
+}
+
+interface Holdable {
+  readonly spec: Device["spec"];
+  readonly status?: { readonly localHold?: DeviceHold | undefined };
+}
+
+/** The holds in force, the longest first. A retired device has none: it must not be able to keep its containers. */
+export function activeHolds({ spec, status }: Holdable, nowMs: number): ActiveHold[] {
+  if (spec.retired !== undefined || (spec.hold ?? status?.localHold) === undefined) return [];
+  return [spec.hold, status?.localHold]
+    .flatMap((hold, index) => hold && Date.parse(hold.until) > nowMs ? [{ ...hold, isLocal: index === 1 }] : [])
+    .sort((a, b) => Date.parse(b.until) - Date.parse(a.until));
+}
+
+export function isOnHold(device: Holdable | null | undefined, nowMs: number): boolean {
+  return device ? activeHolds(device, nowMs).length > 0 : false;
+}
+
+export function whyLeftAlone(device: Holdable, nowMs: number): "OnHold" | "Retired" | undefined {
+  if (device.spec.retired !== undefined) return "Retired";
+  return isOnHold(device, nowMs) ? "OnHold" : undefined;
+}
+
+/** How long to wait before checking whether a hold has ended. */
+export function holdWaitMs({ until }: DeviceHold, nowMs: number): number {
+  return Math.min(Date.parse(until) - nowMs, HOLD_LOOK_MS);
+}
+
+/** `until 2026-01-31T12:00:00.000Z, set on the device: new disk` */
+export function holdText({ isLocal, reason, until }: ActiveHold): string {
+  return `until ${until}${isLocal ? ", set on the device" : ""}: ${reason}`;
+}
+
+/** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
+export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[] {
+  return spec.retired === undefined ? spec.groups : [];
+}

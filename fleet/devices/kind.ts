@@ -1,0 +1,274 @@
+/**
+ * The `Device` kind. Devices report far more than their resource holds, so the description continues in
+ * `device_sections.ts` and `device_advice.ts`.
+ *
+ * @module
+ */
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { defined } from "../../contracts/defined.ts";
+import { type Device, DEVICE_ID_LABEL, deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
+import { deviceId } from "../../contracts/formats.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
+import { type Cell, type Column, type Field, type Tone, toned } from "../display/blocks.ts";
+import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
+import type { FleetAccess, Reported } from "../fleet_access.ts";
+import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
+import { overdueLiveness } from "./liveness.ts";
+import { failureOf } from "../releases/release_counts.ts";
+import { deviceProblems } from "./health.ts";
+import { clockSkewText, deviceAdvice } from "./advice.ts";
+import { type DeviceDetails, deviceSections, phaseTone } from "./sections.ts";
+import {
+  ageColumn,
+  conditionsSection,
+  type Description,
+  type KindDefinition,
+  type LoadedRows,
+  metadataFields,
+  NAME_COLUMN,
+  type ResourceRow,
+} from "../kind.ts";
+
+export const DEVICE_KIND: KindDefinition<Device> = {
+  // Stricter than other names, because it becomes part of NATS keys and subjects.
+  name: deviceId,
+  spec: deviceSpec,
+  status: deviceStatus,
+  forcedLabels: (name) => ({ [DEVICE_ID_LABEL]: name }),
+
+  example: `metadata: {name: device-1, labels: {site: lab}}
+spec: {groups: [production]}`,
+  commandFields: (stored) =>
+    defined({ confirmedAt: stored?.confirmedAt, hold: stored?.hold, retired: stored?.retired }),
+  applyWarnings: ({ retired }) =>
+    retired ? ["it is retired, so its groups have no effect; see 'fleetctl device reinstate'"] : [],
+
+  singular: "device",
+  plural: "devices",
+  aliases: ["dev", "fdev"],
+  summary: "one machine; it appears when its agent first reports",
+  emptyHint: "a device appears when its agent first reports",
+  deleteHint: "a deleted device loses its containers; if its agent reports again, it reappears without groups",
+
+  columns: (nowMs) => [
+    NAME_COLUMN,
+    ...livenessColumns(nowMs, (device: ResourceRow<Device>) => device),
+    { title: "AGENT", cell: ({ status }) => status?.agentVersion },
+    { title: "RELEASE", cell: ({ status }) => status?.desiredRelease },
+    { title: "STATE", cell: (device) => leftAloneState(device, nowMs) ?? deviceState(device) },
+    {
+      title: "REASON",
+      cuttable: true,
+      cell: (device) => joined([deviceReason(device), leftAloneReason(device, nowMs)], "; "),
+    },
+    { title: "GROUPS", cuttable: true, cell: ({ spec }) => joined(spec.groups, ",") },
+    ageColumn(nowMs),
+  ],
+  wideColumns: [
+    { title: "UPDATER", cell: ({ status }) => status?.updaterVersion },
+    { title: "ARCH", cell: ({ status }) => status?.arch },
+    { title: "BUILD", cell: ({ status }) => status?.form },
+    { title: "KERNEL", cell: ({ status }) => status?.os?.kernel },
+    { title: "OS", cell: ({ status }) => joined([status?.os?.name, status?.os?.version], " ") },
+    { title: "PACKAGE", cell: ({ status }) => toned(status?.packageProblem, "bad") },
+    { title: "FINDINGS", cell: (device) => toned(joined(deviceProblems(device).map(({ code }) => code), ","), "bad") },
+  ],
+  loadRows,
+  listWarnings: clearLoginWarnings,
+  describe,
+};
+
+const STATE_TONES: Readonly<Record<string, Tone>> = {
+  UpToDate: "good",
+  Pending: "busy",
+  Upgrading: "busy",
+  OnHold: "busy",
+  Retired: "faint",
+  Failed: "bad",
+  RolledBack: "bad",
+  Conflict: "bad",
+  UpdaterUnavailable: "bad",
+  NoGroups: "faint",
+  NoRelease: "faint",
+};
+
+/** The phase of a running upgrade, or else the state relative to the release. Both are searchable wire values. */
+export function deviceState({ status }: Device): Cell | undefined {
+  const { quarantined, upgrade, desiredReason } = status ?? {};
+  if (quarantined) return toned("Quarantined", "bad");
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return toned(upgrade.phase, phaseTone(upgrade.phase));
+  return toned(desiredReason, STATE_TONES[desiredReason ?? ""]);
+}
+
+export function deviceReason({ status }: Device): string | undefined {
+  const { step, upgrade, desiredReason, quarantined, tiedReleases = [] } = status ?? {};
+  if (step !== undefined && step !== "ready") return `waiting at step ${step}`;
+  if (desiredReason === "Conflict") return joined(tiedReleases);
+  const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return upgrade.reason;
+  return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;
+}
+
+/** Does not wait for the operator. A hold gives way to a failure or a running upgrade, and then shows as the reason. */
+function leftAloneState(device: Device, nowMs: number): Cell | undefined {
+  const why = whyLeftAlone(device, nowMs);
+  const isUrgent = deviceState(device)?.tone === "bad" || !isTerminalPhase(device.status?.upgrade?.phase ?? "complete");
+  return why === "OnHold" && isUrgent ? undefined : toned(why, STATE_TONES[why ?? ""]);
+}
+
+function leftAloneReason(device: Device, nowMs: number): string | undefined {
+  const { reason, replacedBy } = device.spec.retired ?? {};
+  const holds = activeHolds(device, nowMs)
+    .map((hold) =>
+      `${hold.isLocal ? "local hold" : "hold"}, ${age(Date.parse(hold.until) - nowMs)} left: ${hold.reason}`
+    );
+  return joined([...holds, reason, replacedBy && `replaced by ${replacedBy}`], "; ");
+}
+
+const LIVENESS_TONES = { Online: "good", Stale: "busy", Lost: "bad", Unknown: "faint" } as const;
+const OPERATOR_SILENT =
+  "fleet-operator has not updated liveness, so it is derived from the latest heartbeat; is the operator running?";
+
+/** `LIVENESS` and `SEEN`, for any table with one device per row. */
+export function livenessColumns<Row>(
+  nowMs: number,
+  deviceOf: (row: Row) => ResourceRow<Device> | undefined,
+): Column<Row>[] {
+  const seen = (atMs: number | undefined) => atMs === undefined ? undefined : age(nowMs - atMs);
+  return [
+    { title: "LIVENESS", cell: (row) => livenessCell(deviceOf(row)) },
+    { title: "SEEN", cell: (row) => seen(deviceOf(row)?.heartbeatAtMs) },
+  ];
+}
+
+function livenessCell(device: Device | undefined): Cell {
+  const liveness = device?.status?.liveness ?? "Unknown";
+  return { text: liveness, tone: LIVENESS_TONES[liveness] };
+}
+
+/** Corrects a liveness that the operator should have updated by now. Otherwise returns the same object. */
+function withCurrentLiveness(device: Device, heartbeatAtMs: number | undefined, nowMs: number): Device {
+  if (device.status === undefined || heartbeatAtMs === undefined) return device;
+  const liveness = overdueLiveness(device.status.liveness, heartbeatAtMs, nowMs);
+  if (liveness === undefined) return device;
+  return { ...device, status: { ...device.status, liveness, livenessSince: new Date(heartbeatAtMs).toISOString() } };
+}
+
+async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise<LoadedRows<Device>> {
+  const { found, problem } = await fleet.heartbeatTimes(devices.map(({ metadata }) => metadata.name));
+  const nowMs = fleet.nowMs();
+  const rows = devices.map((device) => {
+    const heartbeatAtMs = found.get(device.metadata.name);
+    return { ...withCurrentLiveness(device, heartbeatAtMs, nowMs), heartbeatAtMs };
+  });
+  const notes = problem === undefined ? [] : [`SEEN is empty because heartbeats cannot be read: ${problem}`];
+  if (rows.some(({ status }, index) => status !== devices[index]?.status)) notes.push(OPERATOR_SILENT);
+  return { rows, notes };
+}
+
+/** How many devices a warning lists by name. */
+const NAMED_MAX = 3;
+
+function clearLoginWarnings(devices: readonly Device[]): string[] {
+  const affected = devices.filter(({ status }) => status?.conditions?.some(({ type }) => type === "LoginInClear"));
+  if (affected.length === 0) return [];
+  const names = partialList(affected.slice(0, NAMED_MAX).map(({ metadata }) => metadata.name), affected.length);
+  return [`on ${counted(affected.length, "device")} (${names}), the ${CLEAR_LOGIN}`];
+}
+
+async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
+  const { name } = stored.metadata;
+  const [heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
+    fleet.heartbeat(name),
+    fleet.upgradeStatus(name),
+    fleet.upgradeIntent(name),
+    fleet.deployments({ deviceId: name }),
+    fleet.systemUpgrades(name),
+  ]);
+  const device = withCurrentLiveness(stored, "receivedAtMs" in heartbeat ? heartbeat.receivedAtMs : undefined, nowMs);
+  const details = { device, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades, nowMs };
+  return {
+    data: { device: stored, ...reportsData(details) },
+    blocks: [
+      { fields: [...identityFields(details), ...heartbeatFields(details), ...releaseFields(device)] },
+      ...deviceSections(details),
+      conditionsSection(device.status?.conditions, nowMs),
+    ],
+    advice: deviceAdvice(details),
+    notes: device === stored ? [] : [OPERATOR_SILENT],
+  };
+}
+
+function identityFields({ device, nowMs }: DeviceDetails): Field[] {
+  const { metadata, spec, status } = device;
+  const { agentVersion, form, arch, step, os, updaterVersion, capabilities = [] } = status ?? {};
+  const agent = joined([agentVersion, form, arch], " ");
+  const updater = updaterVersion && withDetail(updaterVersion, joined(capabilities));
+  const { text: liveness, tone } = livenessCell(device);
+  return [
+    ...metadataFields(metadata, nowMs),
+    ["Groups", joined(spec.groups) ?? toned("none", "busy")],
+    ...activeHolds(device, nowMs).map((hold): Field => ["On hold", toned(holdText(hold), "busy")]),
+    ["Retired", spec.retired && joined([instantWithAge(spec.retired.at, nowMs), leftAloneReason(device, nowMs)])],
+    ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],
+    ["Updater", status && (updater ?? toned("unreachable", "bad"))],
+    ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],
+    ["Liveness", toned(status ? `${liveness} since ${instantWithAge(status.livenessSince, nowMs)}` : liveness, tone)],
+  ];
+}
+
+function heartbeatFields({ heartbeat, nowMs }: DeviceDetails): Field[] {
+  if (heartbeat.kind === "absent") return [["Heartbeat", "none since NATS started"]];
+  if (heartbeat.kind === "unavailable") return [["Heartbeat", `unavailable: ${heartbeat.problem}`]];
+  const seen = `${age(nowMs - heartbeat.receivedAtMs)} ago`;
+  if (heartbeat.kind === "unreadable") return [["Heartbeat", `${seen}, unreadable: ${heartbeat.problem}`]];
+  const { sequence, uptimeMs, vitals, blocked, deferred } = heartbeat.value;
+  const { freeBytes, binariesBytes, clockSkewMs, restarts, rssBytes, credentialsExpireAt } = vitals;
+  return [
+    ["Heartbeat", `${seen}, sequence ${sequence}, agent up ${age(uptimeMs)}`],
+    ["Free space", joined(Object.entries(freeBytes).map(([mount, free]) => `${mount} ${byteSize(free)}`))],
+    ["Binaries", binariesBytes === undefined ? undefined : byteSize(binariesBytes)],
+    ["Memory", rssBytes === undefined ? undefined : byteSize(rssBytes)],
+    ["Clock", clockSkewMs === undefined ? undefined : clockSkewText(clockSkewMs)],
+    ["Restarts", restarts?.toString()],
+    ["Credentials", credentialsExpireAt && `valid until ${credentialsExpireAt}`],
+    ["Blocked", toned(blocked, "bad")],
+    ["Deferred", deferred && `attempt ${deferred.attemptId}, ${deferred.reason} since ${deferred.since}`],
+  ];
+}
+
+function releaseFields(device: Device): Field[] {
+  if (device.status === undefined) return [];
+  const failures = device.status.failedIdentities.length;
+  const state = deviceState(device);
+  return [
+    ["Release", device.status.desiredRelease ?? "none"],
+    ["State", toned(withDetail(state?.text ?? "-", deviceReason(device)), state?.tone)],
+    ["Failed before", failures === 0 ? undefined : `${counted(failures, "release revision")}, not retried`],
+  ];
+}
+
+function reportsData(details: DeviceDetails) {
+  const data = (reported: Reported<unknown>) => reportData(reported, details.nowMs);
+  return {
+    heartbeat: data(details.heartbeat),
+    upgradeStatus: data(details.upgradeStatus),
+    upgradeIntent: data(details.upgradeIntent),
+    systemUpgrades: details.systemUpgrades.found.map(({ runId, runName, intent, status }) => (
+      { runId, run: runName ?? null, intent: data(intent), status: data(status) }
+    )),
+    deployments: details.deployments.found.map(({ deploymentId, desired, status }) => (
+      { deploymentId, told: data(desired), status: data(status) }
+    )),
+  };
+}
+
+function reportData(reported: Reported<unknown>, nowMs: number) {
+  if (reported.kind === "absent") return { state: "absent" };
+  if (reported.kind === "unavailable") return { state: "unavailable", problem: reported.problem };
+  const receivedAt = new Date(reported.receivedAtMs).toISOString();
+  const ageMs = Math.max(0, nowMs - reported.receivedAtMs);
+  return reported.kind === "value"
+    ? { state: "present", receivedAt, ageMs, value: reported.value }
+    : { state: "unreadable", receivedAt, ageMs, problem: reported.problem };
+}

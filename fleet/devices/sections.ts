@@ -1,0 +1,222 @@
+/**
+ * The sections of a device's description: its agent upgrade, its system upgrades and its deployments.
+ *
+ * @module
+ */
+import type { AgentUpgradeAttempt, AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
+import type { Heartbeat } from "../../contracts/device.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { SYSTEM_UPGRADES_LISTED_MAX } from "../../contracts/limits.ts";
+import {
+  type CommandReport,
+  isTerminalSystemPhase,
+  type PackageGroup,
+  type SystemUpgradeStatus,
+  type SystemUpgradeSummary,
+} from "../../contracts/system_upgrade.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { type Block, type CellValue, type Field, section, tableBlock, type Tone, toned } from "../display/blocks.ts";
+import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
+import {
+  type DeploymentOnDevice,
+  type Listing,
+  type Reported,
+  reportedValue,
+  type SystemUpgradeOnDevice,
+} from "../fleet_access.ts";
+import { deploymentStatusColumns } from "../deployments/kind.ts";
+
+/** A device and its documents in NATS. */
+export interface DeviceDetails {
+  readonly device: Device;
+  readonly heartbeat: Reported<Heartbeat>;
+  readonly upgradeStatus: Reported<AgentUpgradeStatus>;
+  readonly upgradeIntent: Reported<AgentUpgradeAttempt>;
+  readonly deployments: Listing<readonly DeploymentOnDevice[]>;
+  readonly systemUpgrades: Listing<readonly SystemUpgradeOnDevice[]>;
+  readonly nowMs: number;
+}
+
+export function deviceSections(details: DeviceDetails): Block[] {
+  return [
+    section("Upgrade", ...agentUpgradeBlocks(details)),
+    section("System upgrade", ...systemUpgradeBlocks(details)),
+    section("Deployments", deploymentsBlock(details)),
+  ];
+}
+
+function agentUpgradeBlocks(details: DeviceDetails): Block[] {
+  const { upgradeStatus, nowMs } = details;
+  if ("problem" in upgradeStatus) return [problemBlock(upgradeStatus.kind, upgradeStatus.problem)];
+  const waiting: Field = ["Waiting", unansweredIntent(details)];
+  if (upgradeStatus.kind === "absent") return [{ fields: [waiting] }];
+  const status = upgradeStatus.value;
+  const { attemptId, rejectedRevision, downloadedBytes, drainMs, journalUnit, invocationId, postMortem } = status;
+  const journal = invocationId === undefined
+    ? shell`journalctl -u ${journalUnit}`
+    : shell`journalctl -u ${journalUnit} _SYSTEMD_INVOCATION_ID=${invocationId}`;
+  const fields: Field[] = [
+    phaseField(status),
+    ["Target", status.targetVersion],
+    ["Attempt", attemptId ?? (rejectedRevision === undefined ? undefined : `intent at revision ${rejectedRevision}`)],
+    ["Started", instantWithAge(status.startedAt, nowMs)],
+    ["Updated", instantWithAge(status.updatedAt, nowMs)],
+    ["Downloaded", downloadedBytes === undefined ? undefined : byteSize(downloadedBytes)],
+    ["Drained in", drainMs === undefined ? undefined : duration(drainMs)],
+    ["Detail", status.detail || undefined],
+    ["Error", toned(status.error, "bad")],
+    ["Journal", journalUnit && journal],
+    waiting,
+  ];
+  return [{ fields }, timeline(status), ...(postMortem === undefined ? [] : [postMortemSection(postMortem)])];
+}
+
+function unansweredIntent({ upgradeIntent, upgradeStatus, nowMs }: DeviceDetails): string | undefined {
+  if (upgradeIntent.kind === "unreadable" && upgradeStatus.kind === "absent") return "an unreadable intent";
+  if (upgradeIntent.kind !== "value") return undefined;
+  const { attemptId, targetVersion } = upgradeIntent.value;
+  if (reportedValue(upgradeStatus)?.attemptId === attemptId) return undefined;
+  return `attempt ${attemptId} for ${targetVersion}, sent ${age(nowMs - upgradeIntent.receivedAtMs)} ago`;
+}
+
+function postMortemSection(postMortem: PostMortem): Block {
+  const { stage, result, statusText, failedCheck, lastLines = [], unit } = postMortem;
+  const fields: Field[] = [
+    ["Stage", stage === "probe" ? "self-test" : "startup"],
+    ["Result", joined([result, exitText(postMortem)])],
+    ["Status", statusText],
+    ["Check", failedCheck && `${failedCheck.name}: ${failedCheck.reason}`],
+    ["Unit", unit],
+  ];
+  return section("Post-mortem", { fields }, section("Last lines", { lines: lastLines }));
+}
+
+/** The running or latest upgrade in full, and the others as one row each. */
+function systemUpgradeBlocks({ systemUpgrades: { found, problem }, nowMs }: DeviceDetails): Block[] {
+  if (problem !== undefined) return [problemBlock("unavailable", problem)];
+  const main = found.find(({ status }) => status.kind === "value" && !isTerminalSystemPhase(status.value.phase)) ??
+    found.find(({ status }) => status.kind === "value");
+  const others = found.filter((upgrade) => upgrade !== main);
+  const table = tableBlock(others.slice(0, SYSTEM_UPGRADES_LISTED_MAX), [
+    { title: "TASK", cell: ({ runId, runName }) => runName ?? runId },
+    { title: "PHASE", cell: (upgrade) => systemPhaseCell(upgrade, nowMs) },
+    { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
+    { title: "STARTED", cell: ({ status }) => ageOf(reportedValue(status)?.startedAt, nowMs) },
+    { title: "PACKAGES", cell: ({ status }) => packagesText(reportedValue(status)?.summary) },
+    { title: "KERNEL", cell: ({ status }) => kernelText(reportedValue(status)?.summary) },
+  ]);
+  const hidden = others.length - SYSTEM_UPGRADES_LISTED_MAX;
+  const more = { lines: hidden > 0 ? [`and ${hidden} more; -o json lists them all`] : [] };
+  if (main?.status.kind !== "value") return [table, more];
+  const status = main.status.value;
+  return [
+    { fields: systemUpgradeFields(main, status, nowMs) },
+    section("Last lines", { lines: status.failedCommand?.lastLines ?? [] }),
+    timeline(status),
+    section("Others", table, more),
+  ];
+}
+
+function systemUpgradeFields(task: SystemUpgradeOnDevice, status: SystemUpgradeStatus, nowMs: number): Field[] {
+  const { completedAt, failedCommand, firstHeartbeat, journalUnit, startedAt, summary = {} } = status;
+  const names = (group?: PackageGroup) => group?.names.length ? partialList(group.names, group.count) : undefined;
+  const elapsed = completedAt && duration(Date.parse(completedAt) - Date.parse(startedAt));
+  // The task counts a success only once a heartbeat has followed it.
+  const heartbeat = firstHeartbeat === undefined
+    ? toned("none yet; the task is waiting for one", "busy")
+    : `${firstHeartbeat.at} (first after the upgrade)`;
+  return [
+    ["Task", task.runName === undefined ? task.runId : `${task.runName} (${task.runId})`],
+    phaseField(status),
+    ["Started", instantWithAge(startedAt, nowMs)],
+    ["Ended", completedAt && `${instantWithAge(completedAt, nowMs)}, after ${elapsed}`],
+    ["Packages", packagesText(summary)],
+    ["Installed", names(summary.installed)],
+    ["Removed", names(summary.removed)],
+    ["Kept back", names(summary.kept)],
+    ["Downloaded", summary.downloadedBytes === undefined ? undefined : byteSize(summary.downloadedBytes)],
+    ["Kernel", kernelText(summary)],
+    ["Boots", summary.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined],
+    ["Boot risk", toned(summary.bootRisk, "busy")],
+    ["Heartbeat", status.phase === "succeeded" ? heartbeat : undefined],
+    ["Detail", status.detail],
+    ["Error", toned(status.error, "bad")],
+    ["Command", failedCommand && joined([failedCommand.command, exitText(failedCommand)])],
+    ["Journal", journalUnit && shell`journalctl -u ${journalUnit}`],
+  ];
+}
+
+function systemPhaseCell({ intent, status }: SystemUpgradeOnDevice, nowMs: number): CellValue {
+  if (status.kind === "value") return toned(status.value.phase, phaseTone(status.value.phase));
+  if (status.kind === "unreadable" || intent.kind === "unreadable") return toned("unreadable", "bad");
+  const sent = intent.kind === "value" ? `, sent ${age(nowMs - intent.receivedAtMs)} ago` : "";
+  return toned(`unanswered${sent}`, "busy");
+}
+
+function packagesText({ installed, kept, removed, upgraded }: SystemUpgradeSummary = {}): string | undefined {
+  if (upgraded === undefined) return undefined;
+  const any = (group: PackageGroup | undefined, what: string) => group?.count ? `${group.count} ${what}` : undefined;
+  return joined([`${upgraded.count} upgraded`, any(installed, "new"), any(removed, "removed"), any(kept, "kept back")]);
+}
+
+function kernelText({ kernelAfter, kernelBefore }: SystemUpgradeSummary = {}): string | undefined {
+  if (kernelBefore === undefined || kernelAfter === undefined) return kernelAfter ?? kernelBefore;
+  return kernelBefore === kernelAfter ? `${kernelAfter} (unchanged)` : `${kernelBefore} -> ${kernelAfter}`;
+}
+
+function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDetails): Block {
+  if (problem !== undefined) return problemBlock("unavailable", problem);
+  return tableBlock(found, [
+    {
+      title: "NAME",
+      cell: (row) => reportedValue(row.desired)?.name ?? reportedValue(row.status)?.name ?? row.deploymentId,
+    },
+    { title: "DESIRED", cell: desiredCell },
+    ...deploymentStatusColumns(nowMs),
+  ]);
+}
+
+function desiredCell({ desired }: DeploymentOnDevice): CellValue {
+  if (desired.kind === "value") return `generation ${desired.value.generation}`;
+  return desired.kind === "unreadable" ? toned("unreadable", "bad") : toned("to remove", "busy");
+}
+
+type AnyUpgradeStatus = AgentUpgradeStatus | SystemUpgradeStatus;
+
+export function phaseTone(phase: AnyUpgradeStatus["phase"]): Tone {
+  if (phase === "complete" || phase === "succeeded") return "good";
+  return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
+}
+
+function phaseField({ phase, reason, failureClass }: AnyUpgradeStatus): Field {
+  const why = joined([reason, failureClass && `class ${failureClass}`]);
+  return ["Phase", toned(withDetail(phase, why), phaseTone(phase))];
+}
+
+function timeline({ transitions }: AnyUpgradeStatus): Block {
+  const rows = transitions.map((transition, index) => {
+    const previous = transitions[index - 1];
+    return { ...transition, after: previous ? duration(Date.parse(transition.at) - Date.parse(previous.at)) : "" };
+  });
+  const table = tableBlock(rows, [
+    { title: "AT", cell: ({ at }) => at },
+    { title: "AFTER", align: "right", cell: ({ after }) => after },
+    { title: "PHASE", cell: ({ phase }) => toned(phase, phaseTone(phase)) },
+    { title: "CODE", cell: ({ code }) => code ?? "" },
+  ]);
+  return section("Timeline", table);
+}
+
+function exitText(process: PostMortem | CommandReport): string | undefined {
+  const { exitCode, signal, durationMs } = process;
+  return joined([
+    exitCode === undefined ? undefined : `exit code ${exitCode}`,
+    signal === undefined ? undefined : `signal ${signal}`,
+    "timedOut" in process && process.timedOut ? "timed out" : undefined,
+    durationMs === undefined ? undefined : `after ${duration(durationMs)}`,
+  ]);
+}
+
+function problemBlock(state: "unavailable" | "unreadable", problem: string): Block {
+  return { fields: [["Status", `${state}: ${problem}`]] };
+}

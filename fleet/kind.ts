@@ -1,0 +1,183 @@
+/**
+ * The definition of a resource kind, and the columns, fields and advice that several kinds share.
+ *
+ * @module
+ */
+import type { Decoder } from "../contracts/codec.ts";
+import type { FleetError } from "../contracts/errors.ts";
+import type { RolloutHistoryRecord } from "../contracts/history.ts";
+import type { PlacementRule } from "../contracts/placement.ts";
+import type { Condition, StoredMetadata } from "../contracts/resource.ts";
+import { shell, type ShellCommand } from "../lib/shell_command.ts";
+import {
+  type Advice,
+  type Block,
+  type Column,
+  type Count,
+  type Field,
+  section,
+  tableBlock,
+  toned,
+} from "./display/blocks.ts";
+import { ageOf, instantWithAge, joined } from "./display/format.ts";
+import type { FleetAccess } from "./fleet_access.ts";
+
+export type Labels = Readonly<Record<string, string>>;
+
+interface Resource {
+  readonly metadata: StoredMetadata;
+  readonly spec: unknown;
+  readonly status?: unknown;
+}
+
+/** A resource in a table. */
+export type ResourceRow<R> = R & {
+  /** For a device: when the broker received its latest heartbeat. */
+  readonly heartbeatAtMs?: number | undefined;
+  /** For a release that has lost all its targets: how far it got. */
+  readonly replaced?: RolloutHistoryRecord | undefined;
+};
+
+export interface LoadedRows<R> {
+  readonly rows: readonly ResourceRow<R>[];
+  /** Caveats for the reader, one line each. */
+  readonly notes: readonly string[];
+}
+
+export interface Description {
+  /** The JSON form, without the advice. Scripts depend on its shape. */
+  readonly data: Readonly<Record<string, unknown>>;
+  readonly blocks: readonly Block[];
+  /** Most urgent first. */
+  readonly advice: readonly Advice[];
+  /** Caveats for the reader, one line each. */
+  readonly notes?: readonly string[];
+}
+
+/** Everything that the store and its clients know about one kind. `nowMs` is always the broker's time. */
+export interface KindDefinition<R extends Resource> {
+  // Schema. The store checks every document against it, as a cluster does with a CRD.
+  readonly name: Decoder<string>;
+  readonly spec: Decoder<R["spec"]>;
+  readonly status: Decoder<NonNullable<R["status"]>>;
+  /** Labels that are always set, whatever the writer gave. */
+  readonly forcedLabels?: (name: string) => Labels;
+  /** If the spec cannot change after creation, the error message for trying. */
+  readonly immutable?: string;
+
+  // Manifests.
+  /** The YAML that follows `kind:` in the example of `fleetctl apply --help`. */
+  readonly example: string;
+  /** The current values of the spec fields that commands set. A manifest that omits such a field keeps its value. */
+  readonly commandFields?: (stored: R["spec"] | undefined) => Partial<R["spec"]>;
+  /** Rules that a new manifest must meet, although a stored resource may break them. */
+  readonly specProblems?: (spec: R["spec"], path: string) => readonly Pick<FleetError, "field" | "message">[];
+  readonly applyWarnings?: (spec: R["spec"], stored: R["spec"] | undefined) => string[];
+
+  // Words.
+  readonly singular: string;
+  readonly plural: string;
+  /** Further command-line names. The kind's own name always works. */
+  readonly aliases: readonly string[];
+  /** One line for `fleetctl --help`. */
+  readonly summary: string;
+  /** Shown instead of an empty list: how to get the first one. */
+  readonly emptyHint: string;
+  /** What a deletion does to devices. */
+  readonly deleteHint?: string;
+
+  // Display.
+  readonly columns: (nowMs: number) => readonly Column<ResourceRow<R>>[];
+  /** What `-o wide` adds. */
+  readonly wideColumns: readonly Column<R>[];
+  /** Needed only if the columns show more than the stored resource. */
+  readonly loadRows?: (resources: readonly R[], fleet: FleetAccess) => Promise<LoadedRows<R>>;
+  readonly listWarnings?: (resources: readonly R[]) => string[];
+  readonly describe: (resource: R, nowMs: number, fleet: FleetAccess) => Description | Promise<Description>;
+}
+
+export const NAME_COLUMN: Column<Resource> = { title: "NAME", cell: ({ metadata }) => metadata.name };
+
+export const LAST_ERROR_COLUMN: Column<{ readonly status?: { readonly lastError?: string } }> = {
+  title: "LAST ERROR",
+  cuttable: true,
+  cell: ({ status }) => toned(status?.lastError, "bad"),
+};
+
+export const LABELS_COLUMN: Column<Resource> = {
+  title: "LABELS",
+  cell: ({ metadata }) => joined(labelPairs(metadata.labels), ","),
+};
+
+export function placementColumns<R>(ruleOf: (resource: R) => PlacementRule): Column<R>[] {
+  const selector = ({ targetSelector: { matchExpressions, matchLabels } }: PlacementRule) =>
+    matchExpressions === undefined ? joined(labelPairs(matchLabels), ",") : toned("unsupported", "bad");
+  return [
+    { title: "GROUPS", cell: (resource) => ruleOf(resource).allowedGroups.join(",") },
+    { title: "SELECTOR", cell: (resource) => selector(ruleOf(resource)) },
+  ];
+}
+
+export function ageColumn(nowMs: number): Column<Resource> {
+  return { title: "AGE", cell: ({ metadata }) => ageOf(metadata.creationTimestamp, nowMs) };
+}
+
+export function metadataFields({ name, labels, creationTimestamp }: StoredMetadata, nowMs: number): Field[] {
+  return [["Name", name], ["Labels", joined(labelPairs(labels))], [
+    "Created",
+    instantWithAge(creationTimestamp, nowMs),
+  ]];
+}
+
+export function placementFields({ allowedGroups, targetSelector }: PlacementRule): Field[] {
+  const selector = targetSelector.matchExpressions === undefined
+    ? joined(labelPairs(targetSelector.matchLabels)) ?? "all devices in these groups"
+    : "no device: matchExpressions is not supported";
+  return [["Groups", allowedGroups.join(", ")], ["Selector", selector]];
+}
+
+export function placementWarnings({ targetSelector }: PlacementRule): string[] {
+  if (targetSelector.matchExpressions === undefined) return [];
+  return ["targetSelector.matchExpressions is not supported and matches no device; use matchLabels"];
+}
+
+export function countsSection(listCommand: ShellCommand, counts: readonly Count[]): Block {
+  return { title: "Devices", hint: `(list them: ${listCommand} --phase PHASE)`, blocks: [{ counts }] };
+}
+
+export function conditionsSection(conditions: readonly Condition[] | undefined, nowMs: number): Block {
+  const table = tableBlock(conditions ?? [], [
+    { title: "TYPE", cell: ({ type }) => type },
+    { title: "STATUS", cell: ({ status }) => status },
+    { title: "REASON", cell: ({ reason }) => reason },
+    { title: "SINCE", cell: ({ lastTransitionTime }) => ageOf(lastTransitionTime, nowMs) },
+    { title: "MESSAGE", cell: ({ message }) => message },
+  ]);
+  return section("Conditions", table);
+}
+
+export const NO_STATUS_ADVICE: Advice = {
+  code: "NoStatus",
+  problem: "The operator has not processed this spec yet",
+  steps: ["check that fleet-operator is running; it normally responds within seconds"],
+};
+
+export const NOT_ACCEPTED_ADVICE: Advice = {
+  code: "NotAccepted",
+  problem: "The operator does not support part of the spec, so no device is targeted; see the conditions",
+  steps: ["select devices with targetSelector.matchLabels and apply it again"],
+};
+
+export const BREAK_TIE_STEP = "raise spec.priority of the release that should win, or narrow a targetSelector";
+
+export function checkPlacementStep({ targetSelector }: PlacementRule): string {
+  const labels = { option: "-l", values: labelPairs(targetSelector.matchLabels) } as const;
+  return `compare allowedGroups and targetSelector with the devices: ${shell`fleetctl get devices ${labels}`}`;
+}
+
+export function labelPairs(labels: Labels = {}): string[] {
+  return Object.entries(labels).map(([label, value]) => `${label}=${value}`);
+}
+
+export const UPGRADE_UPDATER_STEP =
+  "publish a newer harmony-fleet-updater package and start 'fleetctl task run', or run a newer install.sh on the device";

@@ -1,0 +1,377 @@
+/**
+ * The `AgentRelease` kind.
+ *
+ * @module
+ */
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  agentReleaseSpec,
+  type AgentReleaseStatus,
+  agentReleaseStatus,
+  artifactProblems,
+  type ReleaseArtifact,
+} from "../../contracts/agent_release.ts";
+import { defined } from "../../contracts/defined.ts";
+import { resourceName } from "../../contracts/formats.ts";
+import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
+import { shell } from "../../lib/shell_command.ts";
+import {
+  type Advice,
+  type Cell,
+  type Column,
+  type Count,
+  type Field,
+  numberColumn,
+  section,
+  tableBlock,
+  toned,
+} from "../display/blocks.ts";
+import { byteSize, counted, joined, kebab } from "../display/format.ts";
+import type { FleetAccess } from "../fleet_access.ts";
+import { rolloutOf } from "../rollout/history.ts";
+import { rolloutsSection } from "./history_sections.ts";
+import {
+  ageColumn,
+  BREAK_TIE_STEP,
+  checkPlacementStep,
+  conditionsSection,
+  countsSection,
+  type Description,
+  type KindDefinition,
+  type LoadedRows,
+  metadataFields,
+  NAME_COLUMN,
+  NO_STATUS_ADVICE,
+  NOT_ACCEPTED_ADVICE,
+  placementColumns,
+  placementFields,
+  placementWarnings,
+  type ResourceRow,
+  UPGRADE_UPDATER_STEP,
+} from "../kind.ts";
+
+export const RELEASE_KIND: KindDefinition<AgentRelease> = {
+  name: resourceName,
+  spec: agentReleaseSpec,
+  status: agentReleaseStatus,
+
+  example: `metadata: {name: agent-1-5}
+spec:
+  version: 1.5.0
+  artifacts:                                  # 'fleetctl artifact inspect URL' prints these
+    - {arch: x86_64, form: compiled, url: "https://…", sha256: "…", maxBytes: 104857600}
+  allowedGroups: [production]                 # at least one
+  targetSelector: {matchLabels: {site: lab}}  # {} selects all devices in those groups`,
+  commandFields: (stored) =>
+    defined({
+      revision: stored?.revision ?? 1,
+      paused: stored?.paused ?? false,
+      acknowledgedHold: stored?.acknowledgedHold,
+    }),
+  specProblems: ({ artifacts }, path) => artifactProblems(artifacts, `${path}.artifacts`),
+  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings(spec, stored)],
+
+  singular: "release",
+  plural: "releases",
+  aliases: ["rel", "frel"],
+  summary: "an agent version, and the devices that should run it",
+  emptyHint: "see 'fleetctl apply --help' for an example",
+
+  columns: (nowMs) => [
+    NAME_COLUMN,
+    { title: "VERSION", cell: ({ spec }) => spec.version },
+    numberColumn("REV", ({ spec }) => spec.revision),
+    numberColumn("PRIORITY", ({ spec }) => spec.priority),
+    { title: "STATE", cell: stateCell },
+    {
+      title: "CURRENT",
+      align: "right",
+      cell: ({ status, replaced: counts = status }) => counts && `${counts.current}/${counts.targets}`,
+    },
+    numberColumn("UPGRADING", ({ status }) => status?.upgrading),
+    {
+      title: "PROBLEMS",
+      cuttable: true,
+      cell: ({ status, replaced: counts = status }) => toned(counts && problemText(counts), "bad"),
+    },
+    ageColumn(nowMs),
+  ],
+  wideColumns: [
+    { title: "ARCH", cell: ({ spec }) => [...new Set(spec.artifacts.map(({ arch }) => arch))].join(",") },
+    { title: "UPDATERS", cell: updatersText },
+    ...placementColumns(({ spec }: AgentRelease) => spec),
+  ],
+  loadRows,
+  describe,
+};
+
+async function loadRows(releases: readonly AgentRelease[], fleet: FleetAccess): Promise<LoadedRows<AgentRelease>> {
+  const isIdle = (release: AgentRelease) => releaseState(release) === "NoTargets";
+  const idle = releases.filter(isIdle);
+  if (idle.length === 0) return { rows: releases, notes: [] };
+  const { found } = await fleet.rollouts(idle.length === 1 ? idle[0]?.metadata.name : undefined);
+  const rows = releases.map((release) =>
+    isIdle(release) ? { ...release, replaced: rolloutOf(release, found) } : release
+  );
+  return { rows, notes: [] };
+}
+
+function revisionWarnings({ revision }: AgentReleaseSpec, stored: AgentReleaseSpec | undefined): string[] {
+  if (stored === undefined || revision >= stored.revision) return [];
+  return [
+    `spec.revision goes back from ${stored.revision} to ${revision}, so devices that failed at that revision will ` +
+    "not retry; omit the field to keep the value set by 'fleetctl release retry'",
+  ];
+}
+
+const STATE_TONES = {
+  New: "faint",
+  NotAccepted: "bad",
+  Conflict: "bad",
+  NoTargets: "faint",
+  Complete: "good",
+  Paused: "busy",
+  Held: "bad",
+  Canaries: "busy",
+  Upgrading: "busy",
+  Waiting: "busy",
+  Stuck: "bad",
+} as const;
+
+export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE_TONES {
+  if (status === undefined) return "New";
+  const condition = (type: string) => status.conditions?.find((known) => known.type === type);
+  if (condition("Accepted")?.status === "False") return "NotAccepted";
+  if (condition("Ready")?.reason === "Placing") return "Waiting";
+  if (condition("Conflict")?.status === "True") return "Conflict";
+  if (status.targets === 0) return "NoTargets";
+  if (status.current === status.targets) return "Complete";
+  if (spec.paused) return "Paused";
+  if (status.rollout?.hold !== undefined) return "Held";
+  if (status.rollout?.rule === "CanariesFirst" && status.rollout.openedAt === undefined) return "Canaries";
+  if (status.upgrading > 0) return "Upgrading";
+  return pendingCount(status) > 0 ? "Waiting" : "Stuck";
+}
+
+/** For pipelines. `blocked` means that it will not reach every target unless somebody acts. */
+export function releaseProgress(release: AgentRelease): "done" | "blocked" | "unfinished" {
+  if (isOutdated(release)) return "unfinished";
+  const state = releaseState(release);
+  if (state === "Complete") return "done";
+  // A tie that was just resolved is still counted on the devices that the operator has not reached.
+  const isProgressing = release.status?.conditions?.some(({ type, status }) =>
+    type === "Progressing" && status === "True"
+  );
+  if (state === "Conflict" && isProgressing) return "unfinished";
+  return state === "Canaries" || state === "Upgrading" || state === "Waiting" ? "unfinished" : "blocked";
+}
+
+function isOutdated({ metadata: { generation }, status }: AgentRelease): boolean {
+  return status === undefined || (status.observedGeneration ?? generation) < generation;
+}
+
+function stateCell(release: ResourceRow<AgentRelease>): Cell {
+  if (release.replaced !== undefined) return { text: "Replaced", tone: "faint" };
+  const state = releaseState(release);
+  return { text: state, tone: STATE_TONES[state] };
+}
+
+/** The counts that need someone's attention. */
+const PROBLEMS = ["failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
+
+/** Targets that have not started their attempt. The status does not store this count. */
+export function pendingCount(status: AgentReleaseStatus): number {
+  const problems = PROBLEMS.reduce((sum, name) => sum + status[name], 0);
+  return Math.max(0, status.targets - status.current - status.upgrading - problems);
+}
+
+/** `1 failed, 2 rolled-back` */
+export function problemText(status: Pick<AgentReleaseStatus, (typeof PROBLEMS)[number]>): string | undefined {
+  return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
+}
+
+/** `1.5.0 on 40, 1.4.0 on 2` */
+function updatersText({ status }: AgentRelease): string | undefined {
+  if (status?.updaters === undefined) return undefined;
+  const rest = status.updaters.reduce((left, { devices }) => left - devices, status.targets);
+  const known = status.updaters.map(({ version, devices }) => `${version} on ${devices}`);
+  return joined([...known, rest > 0 ? `other or unknown on ${rest}` : undefined]);
+}
+
+const ARTIFACT_COLUMNS: readonly Column<ReleaseArtifact>[] = [
+  { title: "ARCH", cell: ({ arch }) => arch },
+  { title: "BUILD", cell: ({ form }) => form },
+  { title: "MAX SIZE", align: "right", cell: ({ maxBytes }) => byteSize(maxBytes) },
+  { title: "SHA-256", cell: ({ sha256 }) => sha256 },
+  { title: "URL", cell: ({ url }) => url },
+];
+
+async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess): Promise<Description> {
+  const replaced = (await loadRows([release], fleet)).rows[0]?.replaced;
+  const { metadata, spec, status } = release;
+  const fields: Field[] = [
+    ...metadataFields(metadata, nowMs),
+    ["Version", spec.version],
+    ["Revision", String(spec.revision)],
+    ["Priority", String(spec.priority)],
+    ...placementFields(spec),
+    ["State", stateCell({ ...release, replaced })],
+    ["Paused", spec.paused ? toned("yes", "busy") : "no"],
+    ...rolloutFields(release),
+    ["Updaters", updatersText(release)],
+    ["Last error", toned(status?.lastError, "bad")],
+  ];
+  const counts: Count[] = status === undefined ? [] : [
+    ["targets", status.targets],
+    ["current", status.current, "good"],
+    ["upgrading", status.upgrading, "busy"],
+    ["pending", pendingCount(status), "busy"],
+    ...PROBLEMS.map((name): Count => [kebab(name), status[name], "bad"]),
+  ];
+  return {
+    data: { release, state: releaseState(release), ...replaced && { replaced } },
+    blocks: [
+      { fields },
+      section("Artifacts", tableBlock(spec.artifacts, ARTIFACT_COLUMNS)),
+      countsSection(shell`fleetctl release devices ${metadata.name}`, counts),
+      rolloutsSection(replaced === undefined ? [] : [replaced], nowMs),
+      conditionsSection(status?.conditions, nowMs),
+    ],
+    advice: releaseAdvice(release),
+  };
+}
+
+function rolloutFields({ spec: { maxInFlight, soakSeconds }, status }: AgentRelease): Field[] {
+  const { rule, canaries, canariesPassed } = status?.rollout ?? {};
+  const soak = soakSeconds === undefined ? "two heartbeats" : `${soakSeconds} s`;
+  const texts = {
+    Undecided: "not chosen yet",
+    CanariesFirst: `${canariesPassed} of ${canaries} passed (soak: ${soak})`,
+    AllAtOnce: "none",
+    Unguarded: "none, and no brake: an earlier operator began this rollout",
+  };
+  const downloaded = status?.downloadedBytes === undefined ? undefined : byteSize(status.downloadedBytes);
+  return [["Canaries", rule && texts[rule]], ["Max in flight", maxInFlight?.toString()], ["Downloaded", downloaded]];
+}
+
+/** The short form of a description, for `fleetctl release status`. */
+export function describeProgress(stored: AgentRelease): Description {
+  const { status: _outdated, ...unprocessed } = stored;
+  const release: AgentRelease = isOutdated(stored) ? unprocessed : stored;
+  const { metadata, spec, status } = release;
+  const counts = status &&
+    `${status.current} of ${status.targets} current, ${status.upgrading} upgrading, ${pendingCount(status)} pending`;
+  const fields: Field[] = [
+    ["Name", metadata.name],
+    ["Version", spec.version],
+    ["State", stateCell(release)],
+    ["Devices", status && joined([counts, problemText(status)])],
+    ...rolloutFields(release),
+  ];
+  return {
+    data: { release: stored, state: releaseState(release) },
+    blocks: [{ fields }],
+    advice: releaseAdvice(release),
+  };
+}
+
+export function releaseAdvice(release: AgentRelease): Advice[] {
+  const { metadata: { name }, spec, status } = release;
+  if (status === undefined) return [NO_STATUS_ADVICE];
+  const advice = [
+    ...placementAdvice(release),
+    ...holdAdvice(name, status),
+    ...failureAdvice(name, status),
+  ];
+  if (spec.paused && status.current !== status.targets) {
+    advice.push({
+      code: "Paused",
+      problem: "The release is paused: running upgrades finish, but no new ones start",
+      steps: [`resume it: ${shell`fleetctl release resume ${name}`}`],
+    });
+  }
+  return advice;
+}
+
+/** The hold, unless it keeps no device waiting because the release is everywhere or has been superseded. */
+export function effectiveHold(status: AgentReleaseStatus | undefined): RolloutHold | undefined {
+  return status?.current === status?.targets ? undefined : status?.rollout?.hold;
+}
+
+function holdAdvice(name: string, status: AgentReleaseStatus): Advice[] {
+  const hold = effectiveHold(status);
+  if (hold === undefined) return [];
+  const look = `find the cause: ${shell`fleetctl describe device ${hold.device}`}`;
+  const retry = `release a fixed version, or try this one again: ${shell`fleetctl release retry ${name}`}`;
+  const steps: Readonly<Record<string, string[]>> = {
+    CanaryFailed: [look, retry],
+    CanaryRestarted: [`on ${hold.device}, see why the agent ended: journalctl -u fleet-agent`, retry],
+    CanaryIncapable: [look, "fix it, and the release continues by itself"],
+    CanaryWithdrawn: [
+      "restore the device's groups and labels or end its hold, and the release continues by itself",
+      `if it is gone for good, choose the canaries again: ${shell`fleetctl release retry ${name}`}`,
+    ],
+    CanaryDeferred: [look, "fix it, and the release continues by itself"],
+    CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
+    NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
+    BrakeApplied: [`see the errors: ${shell`fleetctl release devices ${name}`}`, "release a fixed version"],
+  } satisfies Record<HoldReason, string[]>;
+  return [{
+    code: hold.reason,
+    problem: `The release is held: ${hold.message}`,
+    steps: [...steps[hold.reason] ?? [], `or accept the risk and continue: ${shell`fleetctl release proceed ${name}`}`],
+  }];
+}
+
+function placementAdvice(release: AgentRelease): Advice[] {
+  switch (releaseState(release)) {
+    case "NotAccepted":
+      return [NOT_ACCEPTED_ADVICE];
+    case "Conflict":
+      return [{
+        code: "Conflict",
+        problem: `Another release also has priority ${release.spec.priority}; devices that match both get neither`,
+        steps: ["find the other release: fleetctl get releases", BREAK_TIE_STEP],
+      }];
+    case "NoTargets":
+      return [{
+        code: "NoTargets",
+        problem: "No device matches its groups and labels, or a higher-priority release has all that do",
+        steps: [checkPlacementStep(release.spec)],
+      }];
+    default:
+      return [];
+  }
+}
+
+function failureAdvice(name: string, status: AgentReleaseStatus): Advice[] {
+  const advise = (
+    count: (typeof PROBLEMS)[number] | "updaterTooOld",
+    code: string,
+    what: string,
+    steps: string[],
+  ): Advice[] =>
+    !status[count] ? [] : [{
+      code,
+      problem: `${counted(status[count], "device")} ${what}`,
+      steps: [`list them: ${shell`fleetctl release devices ${name} --phase ${kebab(count)}`}`, ...steps],
+    }];
+  const fixAndRetry = [
+    "find the cause: fleetctl describe device NAME",
+    `fix it, then release a new version or retry this one: ${shell`fleetctl release retry ${name}`}`,
+  ];
+  return [
+    ...advise("quarantined", "Quarantined", "could not restore the previous agent and must be repaired locally", [
+      `stop the rollout: ${shell`fleetctl release pause ${name}`}`,
+      "on each device, as root: fleet-updater repair",
+    ]),
+    ...advise("lost", "Lost", "stopped reporting during the upgrade", [
+      "restore power and network; the updater recovers automatically at boot",
+    ]),
+    ...advise("rolledBack", "RolledBack", "started this version and rolled back to the previous agent", fixAndRetry),
+    ...advise("failed", "Failed", "rejected or could not prepare the upgrade; the old agent kept running", fixAndRetry),
+    ...advise("ineligible", "Ineligible", "cannot install it: no matching artifact, or no updater to fetch it", []),
+    ...advise("updaterTooOld", "UpdaterTooOld", "cannot fetch it without a newer updater", [UPGRADE_UPDATER_STEP]),
+  ];
+}

@@ -1,0 +1,228 @@
+/**
+ * The `TaskRun` kind.
+ *
+ * @module
+ */
+import { resourceName } from "../../contracts/formats.ts";
+import { TASK_RUN_IMMUTABLE, type TaskRun, taskRunSpec, taskRunStatus } from "../../contracts/task_run.ts";
+import { shell } from "../../lib/shell_command.ts";
+import {
+  type Advice,
+  type Cell,
+  type CellValue,
+  type Count,
+  type Field,
+  numberColumn,
+  toned,
+} from "../display/blocks.ts";
+import { age, counted, instantWithAge, withDetail } from "../display/format.ts";
+import type { FleetAccess } from "../fleet_access.ts";
+import { absenceOf } from "./absence.ts";
+import { isRefusedCopy } from "./restored_runs.ts";
+import { someNames } from "./run_state.ts";
+import {
+  ageColumn,
+  checkPlacementStep,
+  conditionsSection,
+  countsSection,
+  type Description,
+  type KindDefinition,
+  LAST_ERROR_COLUMN,
+  metadataFields,
+  NAME_COLUMN,
+  NO_STATUS_ADVICE,
+  placementColumns,
+  placementFields,
+  placementWarnings,
+} from "../kind.ts";
+
+const NO_SYSTEM_UPGRADES_STEP =
+  "UpdaterTooOld also stands for a device without systemd or apt, which cannot run the task; " +
+  "on one that has both, upgrade the updater";
+
+export const TASK_KIND: KindDefinition<TaskRun> = {
+  name: resourceName,
+  spec: taskRunSpec,
+  status: taskRunStatus,
+  immutable: TASK_RUN_IMMUTABLE.message,
+
+  example: `metadata: {name: upgrade-lab}
+spec:                                         # starts immediately, and cannot be changed
+  allowedGroups: [production]
+  targetSelector: {matchLabels: {site: lab}}
+  deadlineSeconds: 21600
+  systemUpgradeV1: {}                         # always empty`,
+  applyWarnings: placementWarnings,
+
+  singular: "task",
+  plural: "tasks",
+  aliases: ["runs", "run", "frun"],
+  summary: "a one-off operating system upgrade on a set of devices",
+  emptyHint: "start one with 'fleetctl task run'",
+  deleteHint: "a deleted task is withdrawn from devices that have not accepted it; the others finish their upgrade",
+
+  columns: (nowMs) => [
+    NAME_COLUMN,
+    { title: "PHASE", cell: phaseCell },
+    { title: "REASON", cell: reasonOf },
+    { title: "DONE", align: "right", cell: ({ status }) => status && `${status.succeeded}/${status.targets}` },
+    numberColumn("FAILED", ({ status }) => status?.failed, "bad"),
+    { title: "LEFT", cell: (task) => timeLeftCell(task, nowMs) },
+    LAST_ERROR_COLUMN,
+    ageColumn(nowMs),
+  ],
+  wideColumns: placementColumns(({ spec }) => spec),
+  describe,
+};
+
+const PHASE_TONES = { Planning: "faint", Running: "busy", Complete: "good", Failed: "bad" } as const;
+
+function phaseCell({ status }: TaskRun): Cell {
+  const phase = status?.phase ?? "Planning";
+  return { text: phase, tone: PHASE_TONES[phase] };
+}
+
+/** A task's intermediate steps are recorded only in its condition. */
+function reasonOf({ status }: TaskRun): string | undefined {
+  return status?.reason ?? status?.conditions?.find(({ type }) => type === "Complete")?.reason;
+}
+
+function timeLeftMs({ status }: TaskRun, nowMs: number): number | undefined {
+  if (status?.expiresAt === undefined || status.completedAt !== undefined) return undefined;
+  return Date.parse(status.expiresAt) - nowMs;
+}
+
+function timeLeftCell(task: TaskRun, nowMs: number): CellValue {
+  const leftMs = timeLeftMs(task, nowMs);
+  if (leftMs === undefined) return undefined;
+  return leftMs > 0 ? age(leftMs) : toned("passed", "bad");
+}
+
+async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promise<Description> {
+  const { metadata, spec, status } = task;
+  const leftMs = timeLeftMs(task, nowMs) ?? 0;
+  const fields: Field[] = [
+    ...metadataFields(metadata, nowMs),
+    ["UID", metadata.uid],
+    ["Workload", "systemUpgradeV1 (upgrade all packages; reboot if anything changed or a reboot is pending)"],
+    ...placementFields(spec),
+    ["Deadline", `${age(spec.deadlineSeconds * 1_000)} after creation${leftMs > 0 ? `, ${age(leftMs)} left` : ""}`],
+    ["Phase", phaseCell(task)],
+    ["Reason", reasonOf(task)],
+    ["Started", status?.startedAt && instantWithAge(status.startedAt, nowMs)],
+    ["Ended", status?.completedAt && instantWithAge(status.completedAt, nowMs)],
+    ["Last error", toned(status?.lastError, "bad")],
+  ];
+  const counts: Count[] = status === undefined ? [] : [
+    ["targets", status.targets],
+    ["canaries", status.canaries],
+    ["released", status.released, "busy"],
+    ["succeeded", status.succeeded, "good"],
+    ["failed", status.failed, "bad"],
+    ["left-out", status.incapable, "busy"],
+  ];
+  return {
+    data: { task },
+    blocks: [
+      { fields },
+      countsSection(shell`fleetctl task devices ${metadata.name}`, counts),
+      conditionsSection(status?.conditions, nowMs),
+    ],
+    advice: [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task)],
+  };
+}
+
+/** How many of a task's unanswered canaries `describe` reads, one by one. `fleetctl status` checks them all. */
+const CANARIES_READ_MAX = 100;
+
+async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet: FleetAccess): Promise<Advice[]> {
+  if (status?.reason !== "CanariesReleased") return [];
+  const { found, plan } = await fleet.task(metadata.uid);
+  const unanswered = plan?.canaries.filter((id) => found.get(id)?.status.kind !== "value") ?? [];
+  const canaries = await Promise.all(
+    unanswered.slice(0, CANARIES_READ_MAX).map(async (id) => {
+      // An unreadable device has a finding of its own.
+      const device = await fleet.store.get("Device", id).catch(() => undefined);
+      const absence = device === undefined ? undefined : absenceOf(device, nowMs);
+      return absence === undefined ? [] : [withDetail(id, absence)];
+    }),
+  );
+  const absent = canaries.flat();
+  return absent.length === 0 ? [] : [{
+    code: "CanaryUnavailable",
+    problem: `No other device starts until every canary has succeeded; waiting for ${someNames(absent)}`,
+    steps: ["bring it back before the deadline, or move its label to another device and start a new task"],
+  }];
+}
+
+/** A failed task never resumes, so most advice ends with starting a new one. */
+export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
+  if (status === undefined) return [NO_STATUS_ADVICE];
+  const { reason } = status;
+  if (reason === undefined) return [];
+  const advise = (problem: string, steps: string[]) => [{ code: reason, problem, steps }];
+  const list = (phase: string) => shell`fleetctl task devices ${metadata.name} --phase ${phase}`;
+  switch (reason) {
+    case "WaitingForGroups":
+      return advise("The operator cannot read the devices' groups; it retries until the deadline", [
+        "fix the group source named in the last error",
+      ]);
+    case "PlanNotWritten":
+      return advise("The operator cannot store the plan; it retries until the deadline", [
+        "check the fleet-operator log and the free storage in NATS",
+      ]);
+    case "NoTargets":
+      return advise("When the task was planned, no matching device supported system upgrades (AptFullUpgradeV1)", [
+        checkPlacementStep(spec),
+        `see which devices were left out, and why: ${list("left-out")}`,
+        NO_SYSTEM_UPGRADES_STEP,
+      ]);
+    case "CanaryIncapable":
+      return advise("A device labeled canary=true was unable to run a system upgrade, so no device was upgraded", [
+        `see whether it is on hold, or its updater unable or unreachable: ${list("left-out")} -l canary=true`,
+        NO_SYSTEM_UPGRADES_STEP,
+        "fix it or move the label to another device, then start a new task",
+      ]);
+    case "TooManyTargets":
+      return advise("More devices matched than one task can hold", ["start several tasks with narrower selectors"]);
+    case "TargetRevoked":
+      return advise("A target left the allowed groups before its turn, and a planned task cannot change its targets", [
+        "check whether the device should be in those groups, then start a new task",
+      ]);
+    case "CanaryFailed":
+      return advise("A canary failed, so the remaining devices were not upgraded; finished upgrades are not undone", [
+        `find the cause: ${list("failed")}`,
+        "fix it, then start a new task",
+      ]);
+    case "CanaryTimedOut":
+      return advise("A canary missed the deadline, so the remaining devices were not upgraded", [
+        `see whether it was slow or never answered: ${list("failed")}`,
+        "start a new task, with a longer --deadline if it was slow",
+      ]);
+    case "DevicesFailed":
+      return advise(`The upgrade failed on ${counted(status.failed, "device")}`, [
+        `find the cause: ${list("failed")}`,
+        "fix it, then start a new task; devices that are up to date will have nothing to do",
+      ]);
+    case "DeadlineExceeded":
+      return advise("The task missed its deadline; devices that accepted it will finish and be counted as late", [
+        status.targets === 0
+          ? "it was never planned: check that fleet-operator is running"
+          : `see which devices were slow or never answered: ${list("failed")}`,
+        "start a new task",
+      ]);
+    case "PlanLost":
+      if (isRefusedCopy(status)) {
+        return advise("The task is a copy of an earlier one, as from a backup, so no device was upgraded", [
+          `delete it: ${shell`fleetctl delete task ${metadata.name}`}`,
+          "if the devices do need an upgrade, start a new task",
+        ]);
+      }
+      return advise("The operator cannot read the stored plan, so the task's targets are unknown", [
+        "check whether the task-plan bucket was lost or restored from a backup",
+        "start a new task",
+      ]);
+    default:
+      return [];
+  }
+}

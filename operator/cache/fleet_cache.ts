@@ -1,0 +1,395 @@
+/**
+ * The cache of devices, their documents and the releases, indexed so that the cost of an event does not depend on the
+ * fleet's size. Of each document it keeps only the members that decisions need.
+ *
+ * @module
+ */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { deviceInfo, heartbeat } from "../../contracts/device.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { type IntentFacts, selectRelease } from "../../fleet/releases/attempt.ts";
+import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { RecentOutcomes } from "../metrics/recent_outcomes.ts";
+import { RolloutIndex } from "../rollout/rollout_index.ts";
+import { Deletions } from "./deletions.ts";
+import { type Interner, tryDecode } from "../runtime/documents.ts";
+import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
+import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
+import { heartbeatFacts, type HeartbeatReport, nextRestarts } from "../../fleet/devices/vitals.ts";
+
+/** What is cached from each per-device bucket. */
+export interface DocumentOf {
+  readonly [BUCKETS.deviceInfo]: InfoReport;
+  readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
+  readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;
+  readonly [BUCKETS.upgradeStatus]: UpgradeStatusReport;
+}
+/** A bucket with one document per device. */
+export type DeviceBucket = keyof DocumentOf;
+/** In the order in which they are first listed. */
+export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
+  BUCKETS.deviceInfo,
+  BUCKETS.deviceHeartbeat,
+  BUCKETS.upgradeIntent,
+  BUCKETS.upgradeStatus,
+];
+
+/** A cached document. */
+export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
+  readonly revision: number;
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
+  /** Null when it cannot be read. */
+  readonly value: DocumentOf[B] | null;
+  /** Why it cannot be read. */
+  readonly problem?: string;
+  /** Heartbeats only. */
+  readonly beat?: Beat;
+}
+
+/** Everything cached about one device. Missing parts are null. */
+export interface DeviceRecord {
+  readonly id: string;
+  device: Device | null;
+  /** Why the resource cannot be read; then `device` is null. */
+  deviceProblem: string | null;
+  documents: { [B in DeviceBucket]: HeldDocument<B> | null };
+  /** The group source's last answer. */
+  groups: readonly string[] | null;
+  beats?: BeatHistory;
+  /** Of its agent, since that was last steady. */
+  restarts?: number;
+}
+
+/** How a resource differs from the one before it. */
+export type ResourceChange = "none" | "status" | "spec";
+
+/** Filled by the informers, and by the operator's own writes. */
+export class FleetCache {
+  readonly #devices = new Map<string, DeviceRecord>();
+  readonly #releases = new Map<string, AgentRelease>();
+  readonly #unreadableReleases = new Set<string>();
+  readonly #byGroup = new Map<string, Set<string>>();
+  /** The `resourceVersion` that the device informer reported last. */
+  watchedVersion: string | null = null;
+  readonly deletions: Deletions;
+  /**
+   * The devices whose resource went missing although nobody deleted it, and whether each had groups. One that had
+   * counts until it has groups again, because its agent's next report registers it without any.
+   */
+  readonly lost = new Map<string, boolean>();
+  readonly counts = new ReleaseCounts();
+  readonly rollouts = new RolloutIndex();
+  readonly fleetCounts = new FleetCounts();
+  readonly recentOutcomes = new RecentOutcomes();
+
+  constructor(clock?: Clock) {
+    this.deletions = new Deletions(clock);
+  }
+
+  /** Devices with a resource or any document. */
+  get deviceIds(): Iterable<string> {
+    return this.#devices.keys();
+  }
+
+  get size(): number {
+    return this.#devices.size;
+  }
+
+  get releases(): Iterable<AgentRelease> {
+    return this.#releases.values();
+  }
+
+  get unreadableReleases(): ReadonlySet<string> {
+    return this.#unreadableReleases;
+  }
+
+  device(id: string): DeviceRecord | undefined {
+    return this.#devices.get(id);
+  }
+
+  /** Whether the resource's deletion was seen, and it has not been recreated. */
+  isDeleted(id: string): boolean {
+    return this.deletions.has(id);
+  }
+
+  markDeleted(id: string): void {
+    this.deletions.add(id);
+    this.lost.delete(id);
+  }
+
+  release(name: string): AgentRelease | undefined {
+    return this.#releases.get(name);
+  }
+
+  /** @returns what changed, and the releases whose counts changed with it */
+  putDevice(device: Device): { change: ResourceChange; releases: string[] } {
+    const record = this.#record(device.metadata.name);
+    const change = resourceChange(record.device, device);
+    this.deletions.delete(record.id);
+    if (device.spec.groups.length > 0 || this.lost.get(record.id) === false) this.lost.delete(record.id);
+    // A person has confirmed the device, so earlier heartbeats no longer count against it.
+    if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
+    this.fleetCounts.replace(record.device, device);
+    this.recentOutcomes.replace(record.device, device);
+    this.#index(record, false);
+    record.device = device;
+    this.#index(record, true);
+    record.deviceProblem = null;
+    return { change, releases: change === "none" ? [] : this.counts.set(record.id, device.status) };
+  }
+
+  /**
+   * Drops a resource that is gone, or unreadable with a `problem`. An unreadable device stays in its release's counts,
+   * because nothing is known to have changed.
+   *
+   * @returns the releases whose counts changed
+   */
+  dropDevice(id: string, problem: string | null): string[] {
+    const record = this.#record(id);
+    this.fleetCounts.replace(record.device, null);
+    this.recentOutcomes.replace(record.device, null);
+    this.#index(record, false);
+    const isLoss = problem === null && !this.isDeleted(id) && !this.lost.has(id);
+    if (isLoss && record.device !== null) this.lost.set(id, record.device.spec.groups.length > 0);
+    record.device = null;
+    record.deviceProblem = problem;
+    if (problem !== null) {
+      this.deletions.delete(id);
+      return [];
+    }
+    this.#leaveGroups(record);
+    const releases = this.counts.set(id, undefined);
+    this.#forgetIfEmpty(record);
+    return releases;
+  }
+
+  /** Null removes the document. */
+  putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
+    const record = this.#record(id);
+    const infoBefore = record.documents[BUCKETS.deviceInfo]?.value;
+    if (bucket === BUCKETS.upgradeStatus) this.#index(record, false);
+    // TypeScript cannot correlate the bucket's name with its document type through the type parameter.
+    (record.documents as Record<DeviceBucket, unknown>)[bucket] = document;
+    if (bucket === BUCKETS.upgradeStatus) this.#index(record, true);
+    const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat } = record.documents;
+    if (infoBefore && info?.value && infoBefore !== info.value) {
+      record.restarts = nextRestarts(record.restarts ?? 0, infoBefore, info.value);
+    }
+    if (record.restarts && bucket === BUCKETS.deviceHeartbeat && beat?.value?.isSteady) record.restarts = 0;
+    if (document === null) this.#forgetIfEmpty(record);
+  }
+
+  /** @returns whether the device's id has started or stopped looking shared */
+  putBeat(id: string, beat: Beat): boolean {
+    const record = this.#record(id);
+    const before = isShared(record.beats);
+    record.beats = nextBeatHistory(record.beats, beat);
+    return isShared(record.beats) !== before;
+  }
+
+  putGroups(id: string, groups: readonly string[]): void {
+    const record = this.#devices.get(id);
+    if (record === undefined || record.groups?.join() === groups.join()) return;
+    this.#leaveGroups(record);
+    record.groups = groups;
+    for (const group of groups) {
+      let members = this.#byGroup.get(group);
+      if (members === undefined) this.#byGroup.set(group, members = new Set());
+      members.add(id);
+    }
+  }
+
+  putRelease(release: AgentRelease): ResourceChange {
+    const { name } = release.metadata;
+    const wasUnreadable = this.#unreadableReleases.delete(name);
+    const change = resourceChange(this.#releases.get(name) ?? null, release);
+    this.#releases.set(name, release);
+    return wasUnreadable ? "spec" : change;
+  }
+
+  dropRelease(name: string, isUnreadable: boolean): void {
+    this.#releases.delete(name);
+    if (isUnreadable) this.#unreadableReleases.add(name);
+    else this.#unreadableReleases.delete(name);
+  }
+
+  /** Devices in at least one of the groups. */
+  devicesIn(groups: Iterable<string>): Set<string> {
+    const ids = new Set<string>();
+    for (const group of groups) for (const id of this.#byGroup.get(group) ?? []) ids.add(id);
+    return ids;
+  }
+
+  /** The devices on which a release wins, whatever their status says so far. One in two of its groups comes twice. */
+  *targetsOf({ metadata, spec }: AgentRelease): Generator<Device> {
+    for (const group of spec.allowedGroups) {
+      for (const id of this.#byGroup.get(group) ?? []) {
+        const { device, groups } = this.#record(id);
+        if (device === null || groups === null) continue;
+        const desired = selectRelease(this.releases, { groups, labels: device.metadata.labels ?? {} });
+        if (desired.kind === "release" && desired.release.metadata.name === metadata.name) yield device;
+      }
+    }
+  }
+
+  /** Scans the whole fleet. */
+  idsWhere(matches: (record: DeviceRecord) => boolean): Set<string> {
+    return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
+  }
+
+  deviceVersions(): Iterable<readonly [id: string, resourceVersion: string | undefined]> {
+    return this.#devices.values().map(({ id, device }) => [id, device?.metadata.resourceVersion] as const);
+  }
+
+  /** Includes unreadable releases. */
+  releaseNames(): Set<string> {
+    return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
+  }
+
+  #index({ device, documents }: DeviceRecord, isPresent: boolean): void {
+    this.rollouts.set(device, documents[BUCKETS.upgradeStatus]?.value, isPresent);
+  }
+
+  #record(id: string): DeviceRecord {
+    let record = this.#devices.get(id);
+    if (record === undefined) {
+      record = {
+        id,
+        device: null,
+        deviceProblem: null,
+        documents: {
+          [BUCKETS.deviceInfo]: null,
+          [BUCKETS.deviceHeartbeat]: null,
+          [BUCKETS.upgradeIntent]: null,
+          [BUCKETS.upgradeStatus]: null,
+        },
+        groups: null,
+      };
+      this.#devices.set(id, record);
+    }
+    return record;
+  }
+
+  #forgetIfEmpty(record: DeviceRecord): void {
+    if (record.device !== null || record.deviceProblem !== null) return;
+    if (DEVICE_BUCKETS.some((bucket) => record.documents[bucket] !== null)) return;
+    this.#leaveGroups(record);
+    this.#devices.delete(record.id);
+  }
+
+  #leaveGroups(record: DeviceRecord): void {
+    for (const group of record.groups ?? []) {
+      const members = this.#byGroup.get(group);
+      members?.delete(record.id);
+      if (members?.size === 0) this.#byGroup.delete(group);
+    }
+    record.groups = null;
+  }
+}
+
+/** Labels and annotations count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
+export function resourceChange(
+  before: ResourceOf[ResourceKind] | null,
+  after: ResourceOf[ResourceKind],
+): ResourceChange {
+  if (before === null || before.metadata.uid !== after.metadata.uid) return "spec";
+  if (before.metadata.resourceVersion === after.metadata.resourceVersion) return "none";
+  if (before.metadata.generation !== after.metadata.generation) return "spec";
+  if (!sameJson(before.metadata.annotations, after.metadata.annotations)) return "spec";
+  return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
+}
+
+/** Whether two copies of a resource differ in status at most. */
+export function isSameSpec(seen: ResourceOf[ResourceKind] | null, stored: ResourceOf[ResourceKind] | null): boolean {
+  return seen === null || stored === null ? seen === stored : resourceChange(seen, stored) !== "spec";
+}
+
+type Read<B extends DeviceBucket> = Pick<HeldDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
+type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
+
+/** Decodes a document for the cache. A malformed one is cached as its problem. */
+export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry, interner: Interner): HeldDocument<B> {
+  const { revision, receivedAtMs, key } = entry;
+  const read: Reader<B> = READERS[bucket];
+  const { value, problem } = tryDecode(() => read(entry, key, interner));
+  return problem === undefined
+    ? { revision, receivedAtMs, ...value }
+    : { revision, receivedAtMs, value: null, problem };
+}
+
+function decode<T extends { readonly deviceId: string }>(
+  bucket: BucketName,
+  decoder: Decoder<T>,
+  entry: BusEntry,
+  deviceId: string,
+): T {
+  const document = decodeBytes(decoder, entry.value, documentMaxBytes(bucket));
+  if (document.deviceId !== deviceId) throw decodeError("deviceId", "is not the device of the key");
+  return document;
+}
+
+const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
+  [BUCKETS.deviceInfo]: (entry, id, interner) => {
+    const info = decode(BUCKETS.deviceInfo, deviceInfo, entry, id);
+    const value = defined({
+      agentVersion: interner.text(info.agentVersion),
+      arch: info.arch,
+      form: info.form,
+      os: interner.json(info.os),
+      updater: info.updater && interner.json(info.updater),
+      workloads: info.workloads && interner.json(info.workloads),
+      step: info.step,
+      binarySha256: info.binarySha256 && interner.text(info.binarySha256),
+      blocked: info.blocked,
+      hold: info.hold,
+      process: bootNumber(info.bootId + info.startedAt) >>> 2,
+      receivedAtMs: entry.receivedAtMs,
+    });
+    return { value };
+  },
+  [BUCKETS.deviceHeartbeat]: (entry, id) => {
+    const beat = decode(BUCKETS.deviceHeartbeat, heartbeat, entry, id);
+    return { value: heartbeatFacts(beat), beat: { boot: bootNumber(beat.bootId), sequence: beat.sequence } };
+  },
+  [BUCKETS.upgradeIntent]: (entry, id, interner) => {
+    const attempt = decode(BUCKETS.upgradeIntent, agentUpgradeAttempt, entry, id);
+    const value = defined({
+      attemptId: attempt.attemptId,
+      targetVersion: interner.text(attempt.targetVersion),
+      artifactSha256: interner.text(attempt.artifact.sha256),
+      releaseIdentity: attempt.releaseIdentity && interner.text(attempt.releaseIdentity),
+      releaseRevision: attempt.releaseRevision,
+    });
+    return { value };
+  },
+  [BUCKETS.upgradeStatus]: (entry, id, interner) => {
+    const status = decode(BUCKETS.upgradeStatus, agentUpgradeStatus, entry, id);
+    const value = defined({
+      attemptId: status.attemptId,
+      rejectedRevision: status.rejectedRevision,
+      targetVersion: status.targetVersion && interner.text(status.targetVersion),
+      artifactSha256: status.artifactSha256 && interner.text(status.artifactSha256),
+      releaseIdentity: status.releaseIdentity && interner.text(status.releaseIdentity),
+      phase: status.phase,
+      reason: status.reason && interner.text(status.reason),
+      failureClass: status.failureClass,
+      error: status.error,
+      downloadedBytes: status.downloadedBytes,
+      startedAtMs: Date.parse(status.startedAt),
+      rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
+      receivedAtMs: entry.receivedAtMs,
+    });
+    return { value };
+  },
+};

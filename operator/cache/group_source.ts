@@ -1,0 +1,239 @@
+/**
+ * Where a device's groups come from: its resource, or a bucket. Groups authorize, so whoever can write them decides
+ * which devices get which release.
+ *
+ * @module
+ */
+import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { readDeviceGroups } from "../../contracts/device.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { GROUPS_CATCH_UP_MS } from "../../contracts/limits.ts";
+import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { onAbort, pause } from "../../lib/async.ts";
+import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { Informer } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import { BucketBinder } from "../runtime/bucket_binder.ts";
+import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
+import { PACING } from "../runtime/work_queue.ts";
+import { isSameSpec } from "./fleet_cache.ts";
+
+/** Looks up the groups of devices. */
+export interface GroupAnswers {
+  /**
+   * A failure is always an error, never an empty list, which would take the device away from its release.
+   *
+   * @throws {FleetError} `transient` if the source is unavailable, `permanent` if its data must be fixed. Either way
+   * planning is retried and changes nothing meanwhile
+   */
+  groupsOf(device: Device): Promise<readonly string[]>;
+}
+
+/** Its own `groupsOf` answers from a cache: that costs no request, but may lag. */
+export interface GroupSource extends GroupAnswers {
+  /**
+   * Bypasses the cache, for irreversible decisions: a group revoked before the call authorizes nothing.
+   *
+   * @param deviceIds The devices that will be looked up. Default the whole fleet
+   * @throws {FleetError} as {@link GroupAnswers.groupsOf}
+   */
+  read(deviceIds?: readonly string[]): Promise<GroupAnswers>;
+  /** Keeps the cache current until the signal aborts. Until it has synced, `groupsOf` waits or fails. */
+  run(signal: AbortSignal): Promise<void>;
+  /** Reports devices whose groups may have changed outside their resource. @returns a function that unsubscribes */
+  onChange(listener: (deviceId: string) => void): () => void;
+}
+
+/** The default source: `Device.spec.groups`. */
+export const deviceSpecGroups: GroupSource = {
+  groupsOf: (device) => Promise.resolve(grantedGroups(device)),
+  // The caller has just read the resource.
+  read() {
+    return Promise.resolve(this);
+  },
+  run: () => Promise.resolve(),
+  // The device informer already reports these changes.
+  onChange: () => () => {},
+};
+
+/**
+ * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
+ * groups, so the cache alone never authorizes a write.
+ *
+ * @throws {FleetError} if either cannot be read
+ */
+export async function deviceMatchesStore(
+  stores: { readonly store: Pick<ResourceStore, "get">; readonly groups: Pick<GroupSource, "read"> },
+  id: string,
+  device: Device | null,
+  groups: readonly string[] | null,
+): Promise<boolean> {
+  const stored = await stores.store.get("Device", id);
+  if (!isSameSpec(device, stored)) return false;
+  if (stored === null || groups === null) return true;
+  const answers = await stores.groups.read([id]);
+  return (await answers.groupsOf(stored)).join() === groups.join();
+}
+
+interface BucketGroupSourceOptions {
+  readonly bus: Pick<Bus, "bucket" | "onStatus">;
+  readonly log: Logger;
+  readonly clock?: Clock;
+  /** Sizes the caches. */
+  readonly fleetSize?: number;
+  /** Longest wait for the bucket to be read, in ms. Default {@link GROUPS_CATCH_UP_MS}. */
+  readonly catchUpMs?: number;
+}
+
+/** Groups of a device, or why they cannot be read. */
+type Held = readonly string[] | { readonly problem: string };
+
+/**
+ * Groups from the `device-groups` bucket, which an external system writes. It never guesses: while the informer is not
+ * current, or a document is malformed, lookups fail.
+ */
+export class BucketGroupSource implements GroupSource {
+  readonly #options: BucketGroupSourceOptions;
+  readonly #clock: Clock;
+  readonly #binder: BucketBinder;
+  readonly #held = new Map<string, Held>();
+  readonly #informer: Informer<BusEntry>;
+  readonly #malformed: MalformedLog;
+  readonly #interner: Interner;
+  readonly #listeners = new Set<(deviceId: string) => void>();
+  /** Devices to report once the informer is current: their groups changed, or a lookup failed. */
+  readonly #due = new Set<string>();
+  /** The newest revision that the informer has reported. */
+  #watchedRevision = 0;
+  #waitUntilMs = 0;
+  /** Aborts when waiting is over. */
+  #waiting = new AbortController();
+
+  constructor(options: BucketGroupSourceOptions) {
+    this.#options = options;
+    const { bus, clock = systemClock, fleetSize, log } = options;
+    this.#clock = clock;
+    this.#binder = new BucketBinder(bus);
+    this.#malformed = new MalformedLog(log, fleetSize, clock);
+    this.#interner = new Interner(fleetSize);
+    this.#informer = new Informer({ name: BUCKETS.deviceGroups, open: this.#watch.bind(this) }, {
+      cachedKeys: () => new Set(this.#held.keys()),
+      onPut: (entry) => {
+        const id = this.#malformed.decodeKey(BUCKETS.deviceGroups, entry.key, deviceIdFormat);
+        if (id !== undefined) this.#put(id, this.#read(entry));
+      },
+      onDelete: (key) => this.#put(key, undefined),
+      onCurrent: () => {
+        this.#waiting.abort();
+        this.#notify();
+      },
+    }, { ...PACING, clock, log });
+  }
+
+  async groupsOf(device: Device): Promise<readonly string[]> {
+    const id = device.metadata.name;
+    if (!this.#informer.isCurrent) await this.#wait();
+    if (!this.#informer.isCurrent) {
+      this.#due.add(id);
+      throw notRead(`Cannot determine the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not synced`);
+    }
+    return groupsIn(this.#held, device);
+  }
+
+  async read(deviceIds?: readonly string[]): Promise<GroupAnswers> {
+    const bucket = await this.#binder.bucket(BUCKETS.deviceGroups);
+    const held = new Map<string, Held>();
+    if (deviceIds === undefined) {
+      const watchedRevision = this.#watchedRevision;
+      const { lastRevision } = await bucket.snapshot("*", (entry) => {
+        if (entry.deleted) held.delete(entry.key);
+        else held.set(entry.key, this.#read(entry));
+      });
+      if (lastRevision < watchedRevision) {
+        throw notRead("Cannot determine the groups of the fleet: a replica is behind");
+      }
+    } else {
+      const entries = await Promise.all(deviceIds.map((id) => bucket.get(deviceKey(id))));
+      for (const entry of entries) if (entry !== null) held.set(entry.key, this.#read(entry));
+    }
+    return { groupsOf: (device) => Promise.resolve().then(() => groupsIn(held, device)) };
+  }
+
+  onChange(listener: (deviceId: string) => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { bus } = this.#options;
+    this.#beginWait();
+    const unlisten = bus.onStatus(({ kind }) => {
+      if (kind === "connected") this.#beginWait();
+    });
+    using _ = onAbort(signal, () => this.#waiting.abort());
+    await this.#informer.run(signal);
+    unlisten();
+  }
+
+  /** A listing in progress is worth waiting for: an error would end up in every device's status. */
+  #beginWait(): void {
+    this.#waitUntilMs = this.#clock.monotonicMs() + (this.#options.catchUpMs ?? GROUPS_CATCH_UP_MS);
+    if (this.#waiting.signal.aborted) this.#waiting = new AbortController();
+  }
+
+  async #wait(): Promise<void> {
+    const waitMs = this.#waitUntilMs - this.#clock.monotonicMs();
+    if (waitMs > 0) await pause(this.#clock, waitMs, this.#waiting.signal);
+  }
+
+  /** Notes the revision of every entry, deletions included, so that {@link read} can detect a lagging replica. */
+  async *#watch(signal: AbortSignal, onLoss: () => void): AsyncIterable<WatchEvent> {
+    // Each listing starts from zero: the bucket may have been recreated with lower revisions.
+    this.#watchedRevision = 0;
+    for await (const event of (await this.#options.bus.bucket(BUCKETS.deviceGroups)).watch("*", signal, onLoss)) {
+      if (event.kind !== "current") this.#watchedRevision = event.kind === "entry" ? event.entry.revision : 0;
+      yield event;
+    }
+  }
+
+  #read(entry: BusEntry): Held {
+    const { value, problem } = tryDecode(() => readDeviceGroups(entry.value));
+    this.#malformed.report(BUCKETS.deviceGroups, entry.key, problem);
+    return problem === undefined ? this.#interner.json(value.groups) : { problem };
+  }
+
+  #put(key: string, held: Held | undefined): void {
+    // A new listing reports only real changes.
+    if (sameJson(this.#held.get(key), held)) return;
+    if (held === undefined) this.#held.delete(key);
+    else this.#held.set(key, held);
+    this.#due.add(key);
+    if (this.#informer.isCurrent) this.#notify();
+  }
+
+  #notify(): void {
+    const due = [...this.#due];
+    this.#due.clear();
+    for (const id of due) for (const listener of this.#listeners) listener(id);
+  }
+}
+
+/** A retired device, or one without a document, has no groups. */
+function groupsIn(held: ReadonlyMap<string, Held>, { metadata: { name: deviceId }, spec }: Device): readonly string[] {
+  if (spec.retired !== undefined) return [];
+  const groups = held.get(deviceKey(deviceId)) ?? [];
+  if (!("problem" in groups)) return groups;
+  throw new FleetError(`Cannot read ${BUCKETS.deviceGroups}/${deviceId}: ${groups.problem}`, {
+    code: "E_GROUPS_MALFORMED",
+    failureClass: "policy",
+  });
+}
+
+function notRead(message: string): FleetError {
+  return new FleetError(message, { code: "E_GROUPS_NOT_READ", retry: "transient", failureClass: "environment" });
+}

@@ -1,0 +1,48 @@
+/**
+ * Raises, repeats and ends an operator's alarms.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { ALARM_REPEAT_MS, alarmKey, type AlarmOf, type Alarms, type AlarmTopic } from "../../fleet/access/alarms.ts";
+import { pause } from "../../lib/async.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { documentBytes } from "../runtime/documents.ts";
+
+/** Returns the alarm that is due now, if any. If it throws a `FleetError`, the previous answer stands. */
+export type Check<T extends AlarmTopic> = () => AlarmOf[T] | undefined | Promise<AlarmOf[T] | undefined>;
+
+export interface AlarmContext {
+  readonly bus: Pick<Bus, "bucket">;
+  readonly clock: Clock;
+  /** Receives the alarms that are raised, for the metrics. */
+  readonly raised: Alarms;
+}
+
+/** Runs until the signal aborts, and then ends the alarm. While all is well, it writes nothing. */
+export async function keepAlarm<T extends AlarmTopic>(
+  { bus, clock, raised }: AlarmContext,
+  topic: T,
+  check: Check<T>,
+  signal: AbortSignal,
+): Promise<void> {
+  const publish = async (alarm: Alarms[T]) => {
+    if (alarm === undefined && raised[topic] === undefined) return;
+    raised[topic] = alarm;
+    const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+    await (alarm === undefined ? bucket.delete(alarmKey(topic)) : bucket.put(alarmKey(topic), documentBytes(alarm)));
+  };
+  while (!signal.aborted) {
+    const alarm = await Promise.try(check).catch((error) => ignoreOutage(error) ?? raised[topic]);
+    await publish(alarm as Alarms[T]).catch(ignoreOutage);
+    await pause(clock, ALARM_REPEAT_MS, signal);
+  }
+  await publish(undefined).catch(ignoreOutage);
+}
+
+/** The connection keeper logs outages. */
+export function ignoreOutage(error: unknown): undefined {
+  if (!isFleetError(error)) throw error;
+}

@@ -1,0 +1,187 @@
+/**
+ * What a working operator checks besides the fleet: the store's completeness, and the NATS servers' disks, certificates
+ * and replicas. Each check remembers what it saw before, so that a passing glitch raises no alarm.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/access/alarms.ts";
+import { isLost } from "../../fleet/access/control_plane.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { ServerStorageError } from "../../lib/bus/bus_error.ts";
+import type { Bus, ServerFacts } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { OperatorState } from "../metrics/monitor.ts";
+import { type Check, ignoreOutage } from "./alarms.ts";
+import { documentBytes } from "../runtime/documents.ts";
+
+const DISK_PROBE_INTERVAL_MS = 20_000;
+const DISK_PROBE_KEY = "operator.disk-probe";
+/** More than a file system block: a small write still fits into the last block of a file on a full disk. */
+const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
+/** Unanswered probes in a row that raise the alarm. An election or a reconnect loses fewer. */
+const UNANSWERED_PROBES_MIN = 3;
+
+const CERTIFICATE_INTERVAL_MS = 60_000;
+
+/** Longer than the restart of a server. */
+const REPLICA_OFFLINE_AFTER_MS = 20_000;
+const REPLICA_BEHIND_AFTER_MS = 60_000;
+/** The lag that a healthy replica of a busy bucket may show at any instant, in entries of its log. */
+const REPLICA_LAG_ORDINARY = 1_000;
+
+/** How many devices the search for lost resources looks at before it lets other work run: about 2 ms. */
+const SCAN_SLICE_DEVICES = 2_000;
+
+const instantOf = (atMs: number) => new Date(atMs).toISOString();
+
+/** NATS does not report its free space, so this writes. */
+export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk"> {
+  let dueMs = clock.monotonicMs() + DISK_PROBE_INTERVAL_MS;
+  let unanswered = 0;
+  let since: string | undefined;
+  const probe = async () => {
+    const bucket = await bus.bucket(BUCKETS.taskHistory);
+    try {
+      await bucket.put(DISK_PROBE_KEY, DISK_PROBE);
+    } catch (error) {
+      if (error instanceof ServerStorageError) return error.problem;
+      // Newer servers, such as 2.15, stop answering writes to a bucket once one has failed on the disk.
+      if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME")) {
+        // If reads fail too, the server is frozen or cut off.
+        unanswered = await bucket.get(DISK_PROBE_KEY).then(() => unanswered + 1, () => 0);
+        if (unanswered >= UNANSWERED_PROBES_MIN) {
+          return "It answers reads but confirms no writes, as it does when its disk is full or broken";
+        }
+      }
+      // A full bucket has its own finding.
+      if (!isFleetError(error, "E_BUS_FULL")) throw error;
+    }
+    return undefined;
+  };
+  return async () => {
+    if (clock.monotonicMs() < dueMs) return undefined;
+    const problem = await probe();
+    if (problem !== undefined) return { problem: bounded(problem), since: since ??= instantOf(clock.nowMs()) };
+    [dueMs, unanswered, since] = [clock.monotonicMs() + DISK_PROBE_INTERVAL_MS, 0, undefined];
+    return undefined;
+  };
+}
+
+/** @param onExpiry Receives the earliest end however far off it is, for the metrics */
+export function certificateCheck(
+  servers: Pick<ServerFacts, "certificates">,
+  clock: Clock,
+  onExpiry: (atMs: number | undefined) => void,
+  signal: AbortSignal,
+): Check<"certificate"> {
+  let dueMs = -Infinity;
+  let first: readonly [server: string, atMs: number] | undefined;
+  return async () => {
+    if (clock.monotonicMs() >= dueMs) {
+      dueMs = clock.monotonicMs() + CERTIFICATE_INTERVAL_MS;
+      first = [...await servers.certificates(signal)].sort(([, a], [, b]) => a - b)[0] ?? first;
+      onExpiry(first?.[1]);
+    }
+    if (first === undefined || first[1] - clock.nowMs() >= CREDENTIALS_EXPIRY_WARNING_MS) return undefined;
+    return { server: bounded(first[0], SHORT_TEXT_MAX_CHARS), expiresAt: instantOf(first[1]) };
+  };
+}
+
+interface Lagging {
+  readonly name: string;
+  readonly bucket: string;
+  readonly isOffline: boolean;
+  readonly lag: number;
+  readonly sinceMs: number;
+}
+
+/** Reports each server once, however many of its replicas lag. */
+export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Clock): Check<"replicas"> {
+  let lagging = new Map<string, Lagging>();
+  return async () => {
+    const before = lagging;
+    const now = lagging = new Map<string, Lagging>();
+    await Promise.all(
+      Object.values(BUCKETS).map(async (bucket) => {
+        for (const { isCurrent, isOffline, lag, name } of await servers.replicas(bucket).catch(ignoreOutage) ?? []) {
+          if (isCurrent && !isOffline) continue;
+          const key = `${bucket} ${name}`;
+          const last = before.get(key);
+          const goesOn = last?.isOffline === isOffline &&
+            (isOffline || lag >= Math.min(last.lag, REPLICA_LAG_ORDINARY));
+          now.set(key, { name, bucket, isOffline, lag, sinceMs: goesOn ? last.sinceMs : clock.nowMs() });
+        }
+      }),
+    );
+    const lasting = [...now.values()].filter(({ isOffline, sinceMs }) =>
+      clock.nowMs() - sinceMs >= (isOffline ? REPLICA_OFFLINE_AFTER_MS : REPLICA_BEHIND_AFTER_MS)
+    ).sort((a, b) => Number(a.isOffline) - Number(b.isOffline) || a.bucket.localeCompare(b.bucket));
+    const found: AlarmOf["replicas"]["servers"] = [];
+    for (const { bucket, isOffline, name, sinceMs } of lasting) {
+      const shown = bounded(name, SHORT_TEXT_MAX_CHARS);
+      if (found.some((server) => server.name === shown)) continue;
+      const buckets = lasting.filter((each) => each.name === name && each.isOffline === isOffline).length;
+      found.push({ name: shown, isOffline, bucket, buckets, since: instantOf(sinceMs) });
+    }
+    return found.length === 0 ? undefined : { servers: found.slice(0, ALARM_NAMES_MAX) };
+  };
+}
+
+/** Finds devices and deployments that the fleet had and the store lacks, although nobody deleted them. */
+export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): Check<"lost"> {
+  let wasSuspect = false;
+  let known: ReadonlySet<string> = new Set();
+  return async () => {
+    const state = stateOf();
+    const { deployments, devices } = state.current ? await suspects(state, known) : { devices: [], deployments: [] };
+    if (state.current) known = new Set(deployments);
+    // One cache may be ahead of another for a moment.
+    const isRepeat = wasSuspect;
+    wasSuspect = devices.length + deployments.length > 0;
+    if (!isRepeat || !wasSuspect) return undefined;
+    const lost = {
+      devices: await confirmed(store, "Device", devices),
+      deployments: await confirmed(store, "FleetDeployment", deployments),
+    };
+    return lost.devices.count + lost.deployments.count === 0 ? undefined : lost;
+  };
+}
+
+/** @param known The deployments that were suspect at the last check */
+async function suspects(
+  { deployments: cache, fleet }: OperatorState,
+  known: ReadonlySet<string>,
+): Promise<Record<"devices" | "deployments", string[]>> {
+  const devices = new Set(fleet.lost.keys());
+  const names = new Set<string | null | undefined>();
+  const hasNone = Iterator.from(cache.deployments).next().done;
+  let scanned = 0;
+  for (const id of cache.deviceIds) {
+    if (++scanned % SCAN_SLICE_DEVICES === 0) await new Promise((resolve) => setTimeout(resolve));
+    const { entries, generation } = cache.held(id);
+    const record = fleet.device(id);
+    if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
+    for (const { name } of entries.values()) names.add(name);
+    if (generation !== null) continue;
+    // If NATS was lost along with the store, only the devices remember. Once it has a deployment, they name no new ones.
+    for (const { name = "" } of cache.reports(id).values()) if (hasNone || known.has(name)) names.add(name);
+  }
+  const deployments = [...names].flatMap((name) => name && !cache.named(name) && !cache.isDeleted(name) ? [name] : []);
+  return { devices: [...devices], deployments };
+}
+
+/** Asks the store about the names that will be shown. The caches do not tell a lost deployment from an unreadable one. */
+async function confirmed(store: ResourceStore, kind: "Device" | "FleetDeployment", all: string[]): Promise<Missing> {
+  const names: string[] = [];
+  let count = all.length;
+  for (const name of all.sort()) {
+    if (names.length === ALARM_NAMES_MAX) break;
+    if (await isLost(store, kind, name)) names.push(bounded(name, SHORT_TEXT_MAX_CHARS));
+    else count--;
+  }
+  return { count, names };
+}

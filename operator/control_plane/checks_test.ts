@@ -1,0 +1,87 @@
+import { assertEquals, assertRejects } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { ALARM_REPEAT_MS } from "../../fleet/access/alarms.ts";
+import { busError, storeError } from "../../lib/bus/bus_error.ts";
+import type { KvBucket } from "../../lib/bus/port.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
+import { FleetCache } from "../cache/fleet_cache.ts";
+import type { OperatorState } from "../metrics/monitor.ts";
+import { diskCheck, lossCheck, replicaCheck } from "./checks.ts";
+
+/** @param lagAt The lag of one replica at each check; 0 is current */
+async function secondsUntilBehind(lagAt: (check: number) => number): Promise<number | undefined> {
+  const clock = new FakeClock();
+  const check = replicaCheck({
+    replicas: async (bucket) => {
+      const lag = bucket === BUCKETS.desiredState ? lagAt(clock.monotonicMs() / ALARM_REPEAT_MS) : 0;
+      return [{ name: "n1", isOffline: false, isCurrent: lag === 0, lag }];
+    },
+  }, clock);
+  for (; clock.monotonicMs() < 300_000; await clock.advance(ALARM_REPEAT_MS)) {
+    if (await check() !== undefined) return clock.monotonicMs() / 1_000;
+  }
+  return undefined;
+}
+
+Deno.test("a replica is behind if its lag does not shrink or stays large, but not if its bucket is busy", async () => {
+  assertEquals(await secondsUntilBehind(() => 3), 60);
+  assertEquals(await secondsUntilBehind((check) => 1 + check), 60);
+  assertEquals(await secondsUntilBehind((check) => 5_000 - check % 2), 60);
+  assertEquals(await secondsUntilBehind((check) => 1 + check % 4), undefined);
+  assertEquals(await secondsUntilBehind((check) => check % 10 === 0 ? 0 : 3), undefined);
+});
+
+Deno.test("the disk's alarm takes three unanswered writes, and ignores a full bucket", async () => {
+  const clock = new FakeClock();
+  let failure: Error | undefined = storeError("task-history", "maximum bytes exceeded");
+  const bucket: Pick<KvBucket, "get" | "put"> = {
+    put: () => failure ? Promise.reject(failure) : Promise.resolve(1),
+    get: () => Promise.resolve(null),
+  };
+  const check = diskCheck({ bucket: async () => bucket as KvBucket }, clock);
+  const next = () => clock.advance(60_000).then(check);
+  assertEquals(await next(), undefined);
+  failure = busError("E_BUS_UNKNOWN_OUTCOME", "no answer");
+  for (let tries = 0; tries < 2; tries++) await assertRejects(next, Error, "no answer");
+  assertEquals((await next())?.problem.includes("confirms no writes"), true);
+  failure = undefined;
+  assertEquals(await next(), undefined);
+});
+
+Deno.test("a server that answers nothing raises no alarm about its disk", async () => {
+  const clock = new FakeClock();
+  const silence = () => Promise.reject(busError("E_BUS_UNKNOWN_OUTCOME", "no answer"));
+  const bucket: Pick<KvBucket, "get" | "put"> = { put: silence, get: silence };
+  const check = diskCheck({ bucket: async () => bucket as KvBucket }, clock);
+  for (let tries = 0; tries < 5; tries++) await assertRejects(() => clock.advance(60_000).then(check));
+});
+
+Deno.test("after NATS was lost, a deployment counts as lost until it is applied, whatever else is", async () => {
+  const { store } = await MemoryFleet.open();
+  const deployments = new DeploymentCache();
+  const state = { current: true, deployments, fleet: new FleetCache() } as OperatorState;
+  const check = lossCheck(store, () => state);
+  const lost = async () => (await check(), (await check())?.deployments.names);
+  const report = (name: string) =>
+    deployments.putReport("d1", name, { name, revision: 1, receivedAtMs: 0, phase: "ready" });
+  for (const name of ["db", "web"]) report(name);
+  assertEquals(await lost(), ["db", "web"]);
+  deployments.putDeployment(deployment({ name: "web" }));
+  report("of-another-fleet");
+  assertEquals(await lost(), ["db"]);
+  deployments.putDeployment(deployment({ name: "db" }));
+  assertEquals(await lost(), undefined);
+});
+
+Deno.test("the search for lost resources lets other work run in a large fleet", async () => {
+  const { store } = await MemoryFleet.open();
+  const deployments = new DeploymentCache();
+  for (let index = 0; index < 5_000; index++) deployments.putGeneration(`d${index}`, { revision: 1, value: null });
+  let hasRun = false;
+  setTimeout(() => hasRun = true);
+  await lossCheck(store, () => ({ current: true, deployments, fleet: new FleetCache() }) as OperatorState)();
+  assertEquals(hasRun, true);
+});

@@ -1,0 +1,68 @@
+/**
+ * Decides whether an operator works or stands by. It works only on the fleet's store, and with the fleet's settings.
+ *
+ * @module
+ */
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import {
+  claimStore,
+  holderOfFleet,
+  readActiveStore,
+  type StoreId,
+  storeName,
+} from "../../fleet/access/active_store.ts";
+import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
+import { readSettings, type SettingsClaim } from "./shared_settings.ts";
+
+export interface Role {
+  /** Undefined for an operator that works. */
+  readonly standby?: { readonly reason: string; readonly remedy: string };
+  /** Whether to decide again. Call it every few seconds: it also keeps in touch with the other operators. */
+  isOutdated(): Promise<boolean>;
+}
+
+/** Also creates the buckets, and resizes them for an operator that works. */
+export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim: SettingsClaim): Promise<Role> {
+  const recorded = await readSettings(bus);
+  const { settings = claim.own } = recorded;
+  const isOwnStore = recorded.settings === undefined || (await holderOfFleet(bus, store)).namespace === store.namespace;
+  const prevails = isOwnStore && claim.prevails(recorded);
+  const { fleetSize, replicas } = prevails ? claim.own : settings;
+  const ensureBuckets = () => admin.ensureBuckets(BUCKET_SPECS, fleetSize, replicas);
+  // A restarted server has lost the heartbeat bucket, and no working operator may be left to create it.
+  const createIfMissing = (error: unknown) =>
+    isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
+  // Otherwise one that stands by leaves the buckets alone: the record may be as old as a backup.
+  await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
+  const active = await claimStore(bus, store);
+  // This also notices that NATS has lost a namespace's claim.
+  const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
+  if (active.namespace !== store.namespace) {
+    const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
+    return { standby: { reason: `the fleet is in ${storeName(active)}`, remedy }, isOutdated: hasMoved };
+  }
+  if (prevails) {
+    if (!await claim.record(bus, recorded)) return await takeRole(bus, admin, store, claim);
+    return {
+      async isOutdated() {
+        const now = await readSettings(bus);
+        if (await hasMoved() || claim.differences(now).length > 0) return true;
+        // NATS has lost the record, or had no room for it.
+        if (now.settings === undefined) await claim.record(bus, now);
+        await claim.answer(bus);
+        return false;
+      },
+    };
+  }
+  const remedy = claim.hasOtherSource(recorded)
+    ? "Correct its configuration; to change the source, stop the other operators and then restart this one"
+    : "Give all operators the same settings, and restart those that you change";
+  return {
+    standby: { reason: claim.differences(recorded).join("; "), remedy },
+    async isOutdated() {
+      await claim.call(bus, recorded).catch(createIfMissing);
+      return await hasMoved() || (await readSettings(bus)).revision !== recorded.revision || claim.prevails(recorded);
+    },
+  };
+}

@@ -1,0 +1,137 @@
+/**
+ * The settings on which a fleet's operators must agree, because each would undo the other's writes. NATS records the
+ * ones in force, and an operator with others stands by (docs/decisions/0043-control-plane-alarms.md).
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { type Decoded, integer, object } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { shortText } from "../../contracts/formats.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { decodeEntry } from "../../fleet/access/read_buckets.ts";
+import { reportedValue } from "../../fleet/fleet_access.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import type { OperatorConfig } from "../config.ts";
+import { documentBytes } from "../runtime/documents.ts";
+
+type Buckets = Pick<Bus, "bucket">;
+
+const SETTINGS_KEY = "operator.settings";
+/** In the heartbeat bucket, like the alarms. An operator that stands by calls, and those that work answer. */
+const CALL_KEY = "_operator.call";
+const ANSWER_KEY = "_operator.answer";
+/** Calls in a row that must go unanswered before an operator takes over: 20 s at one per poll. */
+export const UNANSWERED_CALLS_MIN = 10;
+
+/** Named as in `operator.json`. */
+const sharedSettings = object({
+  "groups.source": shortText,
+  fleetSize: integer(1),
+  replicas: integer(1),
+  "bounds.heartbeatIntervalMs": integer(0),
+  "bounds.staleAfterMs": integer(0),
+  "bounds.lostAfterMs": integer(0),
+});
+export type SharedSettings = Decoded<typeof sharedSettings>;
+
+export interface Recorded {
+  /** Undefined if there is no readable record. */
+  readonly settings: SharedSettings | undefined;
+  readonly revision: number | undefined;
+}
+
+export async function readSettings(bus: Buckets): Promise<Recorded> {
+  const entry = await bus.bucket(BUCKETS.resources).then(
+    (bucket) => bucket.get(SETTINGS_KEY),
+    (error) => isFleetError(error, "E_BUS_NO_BUCKET") ? null : Promise.reject(error),
+  );
+  return { settings: reportedValue(decodeEntry(entry, sharedSettings, RESOURCE_MAX_BYTES)), revision: entry?.revision };
+}
+
+/** One process's claim to work with its settings. It outlasts connections, so a reconnect is not taken for a start. */
+export class SettingsClaim {
+  readonly own: SharedSettings;
+  #isNew = true;
+  /** Whether an operator with another group source has answered. */
+  #isOverruled = false;
+  #unanswered = 0;
+  #seenCall: number | undefined;
+  #seenAnswer: number | undefined;
+
+  constructor(
+    { bounds, fleetSize, groups, replicas }: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "replicas">,
+  ) {
+    this.own = {
+      "groups.source": groups.source,
+      fleetSize,
+      replicas,
+      "bounds.heartbeatIntervalMs": bounds.heartbeatIntervalMs,
+      "bounds.staleAfterMs": bounds.staleAfterMs,
+      "bounds.lostAfterMs": bounds.lostAfterMs,
+    };
+  }
+
+  /** One phrase for each setting that differs from the recorded one. */
+  differences({ settings = this.own }: Recorded): string[] {
+    const names = Object.keys(this.own) as (keyof SharedSettings)[];
+    return names.filter((name) => settings[name] !== this.own[name])
+      .map((name) => `its ${name} is ${this.own[name]}, but the fleet's is ${settings[name]}`);
+  }
+
+  /**
+   * The operator that started last prevails, so that a rolling restart changes a setting. Another group source would
+   * take deployments from devices, so it prevails only if no other operator has answered since the start.
+   */
+  prevails(recorded: Recorded): boolean {
+    if (this.differences(recorded).length === 0) return true;
+    const isAlone = this.#unanswered >= UNANSWERED_CALLS_MIN;
+    return this.hasOtherSource(recorded) ? isAlone && !this.#isOverruled : isAlone || this.#isNew;
+  }
+
+  hasOtherSource({ settings = this.own }: Recorded): boolean {
+    return settings["groups.source"] !== this.own["groups.source"];
+  }
+
+  /** Puts the own settings in force. @returns false if another operator has changed the record meanwhile */
+  async record(bus: Buckets, recorded: Recorded): Promise<boolean> {
+    const { revision, settings } = recorded;
+    if (settings === undefined || this.differences(recorded).length > 0) {
+      const bucket = await bus.bucket(BUCKETS.resources);
+      const value = documentBytes(this.own);
+      const writing = revision === undefined
+        ? bucket.create(SETTINGS_KEY, value)
+        : bucket.update(SETTINGS_KEY, value, revision);
+      const { ok } = await writing.catch((error) => {
+        // A full bucket must not keep the first operator from sweeping it.
+        if (settings === undefined && isFleetError(error, "E_BUS_FULL")) return { ok: true };
+        throw error;
+      });
+      if (!ok) return false;
+    }
+    [this.#isNew, this.#isOverruled, this.#unanswered, this.#seenAnswer] = [false, false, 0, undefined];
+    return true;
+  }
+
+  /** While standing by: notes whether the previous call was answered, and calls again. */
+  async call(bus: Buckets, recorded: Recorded): Promise<void> {
+    const unanswered = this.#unanswered;
+    // An outage silences the others too, so a failure below starts the count again.
+    this.#unanswered = 0;
+    const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+    const answer = (await bucket.get(ANSWER_KEY))?.revision ?? 0;
+    const isAnswered = answer !== 0 && answer !== (this.#seenAnswer ?? answer);
+    this.#seenAnswer = answer;
+    if (isAnswered && this.hasOtherSource(recorded)) this.#isOverruled = true;
+    await bucket.put(CALL_KEY, documentBytes({}));
+    if (!isAnswered) this.#unanswered = unanswered + 1;
+  }
+
+  /** While working: answers a new call. */
+  async answer(bus: Buckets): Promise<void> {
+    const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
+    const call = (await bucket.get(CALL_KEY))?.revision;
+    if (call !== undefined && call !== this.#seenCall) await bucket.put(ANSWER_KEY, documentBytes({}));
+    this.#seenCall = call;
+  }
+}

@@ -1,0 +1,45 @@
+/**
+ * What the operator gives each controller (devices, releases, deployments, tasks). A controller registers its informers
+ * and queues in its constructor; the operator starts, pauses and stops them.
+ *
+ * @module
+ */
+import type { BucketName } from "../../contracts/buckets.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import type { BucketSpace, KvBucket } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Entry, Handlers, Source } from "../../lib/informer.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { FleetCache } from "../cache/fleet_cache.ts";
+import type { GroupSource } from "../cache/group_source.ts";
+import type { Durations } from "../metrics/durations.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
+import type { Interner, MalformedLog } from "../runtime/documents.ts";
+import type { Reconcile, WorkQueue } from "../runtime/work_queue.ts";
+
+/** A controller's end of a work queue. */
+export type Queue = Pick<WorkQueue, "add" | "addAfter">;
+
+/** Shared by all controllers of one operator. In observe mode the store and the buckets refuse every write. */
+export interface OperatorContext {
+  readonly store: ResourceStore;
+  readonly bucket: (name: BucketName) => Promise<KvBucket>;
+  /** Absent in observe mode. */
+  readonly space?: BucketSpace | undefined;
+  readonly fleet: FleetCache;
+  readonly groups: GroupSource;
+  readonly time: WatchedTime;
+  readonly durations?: Durations;
+  readonly interner: Interner;
+  readonly malformed: MalformedLog;
+  /** Minimum time between two status writes of one resource. */
+  readonly statusWriteIntervalMs: number;
+  /** Delay before reacting to a write by another operator, whose caches may be ahead of ours. */
+  readonly foreignWriteSettleMs: number;
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Registers an informer. Sources are first listed one by one, in the order of registration. */
+  readonly inform: <E extends Entry>(source: Source<E>, handlers: Handlers<E>) => void;
+  /** Registers a queue under a unique name for logs and metrics. It starts once every informer has synced. */
+  readonly queue: (what: string, reconcile: Reconcile) => Queue;
+}

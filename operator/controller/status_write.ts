@@ -1,0 +1,83 @@
+/**
+ * Status writes: only on a change, and at a bounded rate per resource.
+ *
+ * @module
+ */
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
+import { type Clock, systemClock } from "../../lib/deadline.ts";
+import type { OperatorContext } from "./context.ts";
+import { wasObserved } from "../runtime/observe.ts";
+
+/** Writes the statuses of one kind. */
+export class StatusWriter<K extends ResourceKind> {
+  /** Keyed by UID. */
+  readonly throttle: WriteThrottle;
+  readonly #kind: K;
+  readonly #store: ResourceStore;
+  readonly #onWritten: (resource: ResourceOf[K]) => void;
+
+  constructor(
+    kind: K,
+    { clock, statusWriteIntervalMs, store }: Pick<OperatorContext, "clock" | "statusWriteIntervalMs" | "store">,
+    onWritten: (resource: ResourceOf[K]) => void,
+  ) {
+    this.throttle = new WriteThrottle(statusWriteIntervalMs, clock);
+    this.#kind = kind;
+    this.#store = store;
+    this.#onWritten = onWritten;
+  }
+
+  /** @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null */
+  async write({ metadata, status }: ResourceOf[K], next: NonNullable<ResourceOf[K]["status"]>): Promise<number | null> {
+    if (sameJson(status, next)) return null;
+    const { name, resourceVersion, uid } = metadata;
+    const waitMs = this.throttle.waitMs(uid);
+    if (waitMs > 0) return waitMs;
+    this.throttle.mark(uid);
+    const written = await this.#store.replaceStatus(this.#kind, name, next, resourceVersion);
+    // The winner of a race is not fetched here: it must come through the informer, which reacts to a changed spec.
+    if (written.ok) this.#onWritten(written.resource);
+    return written.ok || wasObserved(written) ? null : this.throttle.waitMs(uid);
+  }
+}
+
+/**
+ * Spaces out the writes of each object. It buffers nothing: a throttled caller comes back later and writes the state of
+ * that moment, which coalesces several changes into one write.
+ */
+export class WriteThrottle {
+  readonly #intervalMs: number;
+  readonly #clock: Clock;
+  /** Oldest first, so expired entries are at the front. */
+  readonly #writtenAtMs = new Map<string, number>();
+
+  constructor(intervalMs: number, clock: Clock = systemClock) {
+    this.#intervalMs = intervalMs;
+    this.#clock = clock;
+  }
+
+  /** Objects that may not be written now. */
+  get size(): number {
+    return this.#writtenAtMs.size;
+  }
+
+  /** How long an object must wait, in ms; 0 when it may be written now. */
+  waitMs(key: string): number {
+    const writtenAtMs = this.#writtenAtMs.get(key);
+    if (writtenAtMs === undefined) return 0;
+    return Math.max(0, writtenAtMs + this.#intervalMs - this.#clock.monotonicMs());
+  }
+
+  /** Notes that an object is being written. */
+  mark(key: string): void {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [old, writtenAtMs] of this.#writtenAtMs) {
+      if (writtenAtMs + this.#intervalMs > nowMs) break;
+      this.#writtenAtMs.delete(old);
+    }
+    this.#writtenAtMs.delete(key);
+    this.#writtenAtMs.set(key, nowMs);
+  }
+}
