@@ -12,7 +12,7 @@ import {
   STATUS_MAX_BYTES,
 } from "../contracts/limits.ts";
 import { silentLogger } from "../lib/log.ts";
-import { FakeDevice } from "../testing/fakes/agent_harness.ts";
+import { FakeDevice } from "../testing/agent/upgrade_loop.ts";
 import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../testing/samples/agent_samples.ts";
 import { FakeNotifier } from "../testing/fakes/fake_notifier.ts";
 import { drain } from "./drain.ts";

@@ -6,13 +6,13 @@
 import { parseArgs } from "node:util";
 import { REPOSITORY_ROOT } from "../build/bundle.ts";
 import { sourcePaths } from "../build/source_tree.ts";
-import { makeBenchDirectory, removeBenchDirectory } from "./bench_directory.ts";
-import { runRound } from "./bench_round.ts";
-import { benchDelta } from "./delta/command.ts";
-import { figuresOf, type Round } from "./figures.ts";
+import { makeBenchDirectory, removeBenchDirectory } from "./measure/bench_directory.ts";
+import { runRound } from "./measure/bench_round.ts";
+import { benchDelta } from "./artifacts/delta/command.ts";
+import { figuresOf, type Round } from "./measure/figures.ts";
 import { benchFleet } from "./fleet/command.ts";
-import { describeMachine, loadPerProcessor } from "./machine.ts";
-import { renderJson, renderTable } from "./render_figures.ts";
+import { describeMachine, loadPerProcessor } from "./measure/machine.ts";
+import { renderJson, renderTable } from "./measure/render_figures.ts";
 
 const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
@@ -29,7 +29,7 @@ const ROUNDS_DEFAULT = 3;
 const ROUNDS_MAX = 99;
 /** A machine that has been busier than this before the first round spoils the figures. */
 const BUSY_LOAD_PER_PROCESSOR = 0.5;
-const BENCH_FILE_REGEXP = /^bench\/(.+)_bench\.ts$/;
+const BENCH_FILE_REGEXP = /^bench\/[^/]+\/([^/]+)_bench\.ts$/;
 
 /** What the command line asks for. */
 export interface BenchRequest {
@@ -65,17 +65,22 @@ export function parseBenchArgs(args: readonly string[], known: readonly string[]
 }
 
 /**
- * Names of the benchmarks among the paths of a tree.
+ * The files of the benchmarks among the paths of a tree, by name and in order of name.
  *
  * @param paths Relative to the root of the repository
  */
-export function benchNames(paths: readonly string[]): string[] {
-  return paths.flatMap((path) => BENCH_FILE_REGEXP.exec(path)?.[1] ?? []);
+export function benchFiles(paths: readonly string[]): Map<string, string> {
+  const files = paths.flatMap((path): [string, string][] => {
+    const name = BENCH_FILE_REGEXP.exec(path)?.[1];
+    return name === undefined ? [] : [[name, path]];
+  });
+  return new Map(files.sort(([a], [b]) => a.localeCompare(b, "en")));
 }
 
 /** Runs every round; round by round and not file by file, so that a busy minute does not hit all rounds of one file. */
 async function runAll(
   { names, rounds }: BenchRequest,
+  files: ReadonlyMap<string, string>,
   directory: string,
 ): Promise<{ done: Round[]; failed: string[] }> {
   const done: Round[] = [];
@@ -84,7 +89,7 @@ async function runAll(
     for (const name of names.filter((name) => !failed.has(name))) {
       complain(`round ${round + 1} of ${rounds}: ${name}`);
       try {
-        done.push(await runRound(`bench/${name}_bench.ts`, { directory, reversed: round % 2 === 1 }));
+        done.push(await runRound(files.get(name) ?? name, { directory, reversed: round % 2 === 1 }));
       } catch (error) {
         failed.set(name, error instanceof Error ? error.message : String(error));
       }
@@ -93,12 +98,12 @@ async function runAll(
   return { done, failed: [...failed.values()] };
 }
 
-async function bench(request: BenchRequest): Promise<number> {
+async function bench(request: BenchRequest, files: ReadonlyMap<string, string>): Promise<number> {
   const directory = await makeBenchDirectory();
   try {
     const load = loadPerProcessor();
     write(`machine: ${await describeMachine(directory)}\n`);
-    const { done, failed } = await runAll(request, directory);
+    const { done, failed } = await runAll(request, files, directory);
     const figures = figuresOf(done);
     write(`rounds: ${request.rounds}, medians over them; less is better\n\n${renderTable(figures)}`);
     for (const problem of failed) write(`failed: ${problem}\n`);
@@ -124,10 +129,11 @@ async function main(args: readonly string[]): Promise<number> {
   if (args[0] === "fleet") return await benchFleet(args.slice(1), { write, complain });
   if (args.includes("--help")) return write(USAGE), 0;
   if (args.join() === "delta") return await benchDelta(write);
-  const request = parseBenchArgs(args, benchNames(await sourcePaths(REPOSITORY_ROOT)));
+  const files = benchFiles(await sourcePaths(REPOSITORY_ROOT));
+  const request = parseBenchArgs(args, [...files.keys()]);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
   if (request.listOnly) return write(request.names.map((name) => `${name}\n`).join("")), 0;
-  return await bench(request);
+  return await bench(request, files);
 }
 
 if (import.meta.main) Deno.exit(await main(Deno.args));

@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { benchNames, parseBenchArgs } from "./main.ts";
+import { benchFiles, parseBenchArgs } from "./main.ts";
 
 const KNOWN = ["journal_codec", "sha256"];
 
@@ -17,7 +17,12 @@ Deno.test("parseBenchArgs() says what is wrong", () => {
   for (const rounds of ["1", "99"]) assertEquals(typeof parseBenchArgs(["--rounds", rounds], KNOWN), "object");
 });
 
-Deno.test("benchNames() takes the benchmark files of this folder", () => {
-  const paths = ["bench/main.ts", "bench/main_test.ts", "bench/sha256_bench.ts", "tests/e2e/bench/x_bench.ts"];
-  assertEquals(benchNames(paths), ["sha256"]);
+Deno.test("benchFiles() takes the benchmark files of this folder", () => {
+  const paths = [
+    "bench/main.ts",
+    "bench/main_test.ts",
+    "bench/artifacts/sha256_bench.ts",
+    "tests/e2e/bench/x_bench.ts",
+  ];
+  assertEquals([...benchFiles(paths)], [["sha256", "bench/artifacts/sha256_bench.ts"]]);
 });

@@ -2,11 +2,11 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS } from "../contracts/buckets.ts";
 import { FleetError } from "../contracts/errors.ts";
 import { BusConnectError } from "../lib/bus/bus_error.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../testing/fleet/memory_fleet.ts";
-import { memoryWorld, runLine } from "../testing/fleet/memory_fleetctl.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../testing/fleetctl/memory_fleet.ts";
+import { memoryWorld, runLine } from "../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../testing/fakes/memory_terminal.ts";
 import { assertGolden } from "../testing/assert/golden.ts";
-import type { FleetctlWorld } from "./commands/runner.ts";
+import type { FleetctlOnNats } from "./commands/runner.ts";
 import { runFleetctl } from "./run_fleetctl.ts";
 
 /** Five devices, one in each common state. */
@@ -144,7 +144,7 @@ kind: Device
 metadata: {name: device-4}
 spec: {groups: [edge]}
 `;
-const reads = (text: string): Partial<FleetctlWorld> => ({
+const reads = (text: string): Partial<FleetctlOnNats> => ({
   readInput: () => Promise.resolve(new TextEncoder().encode(text)),
 });
 

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { systemClock as clock } from "../../lib/deadline.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { info } from "../../testing/samples/fleet_documents.ts";
 import { DeviceInfoPublisher, normalBootId, parseOsRelease } from "./device_info.ts";
 

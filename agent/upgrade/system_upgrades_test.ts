@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { CLOCK_EARLIEST_MS, UPDATER_POLL_IDLE_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { runUid } from "../../testing/samples/ledger_samples.ts";
-import { FakeSystemDevice, SystemUpgradeLife } from "../../testing/fakes/system_upgrade_harness.ts";
+import { FakeSystemDevice, SystemUpgradeLife } from "../../testing/agent/system_upgrade_loop.ts";
 
 async function onDevice(test: (device: FakeSystemDevice, life: SystemUpgradeLife) => Promise<void>): Promise<void> {
   const device = await new FakeSystemDevice().prepare();

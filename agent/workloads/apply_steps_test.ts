@@ -13,7 +13,7 @@ import {
   REPLACE_TRIES_MAX,
 } from "../../contracts/limits.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 
 const OLD = containerOf("app");
 const NEW = containerOf("app", { command: ["/bin/srve"] });

@@ -2,7 +2,7 @@
 import { assert, assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { engineError } from "../podman/engine_error.ts";
 import { NOTHING_KEPT } from "./kept_workloads.ts";
 

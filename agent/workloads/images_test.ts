@@ -3,7 +3,7 @@ import { assertEquals } from "@std/assert";
 import { UNUSED_IMAGES_KEPT } from "../../contracts/limits.ts";
 import { WORKLOAD_RESYNC_MS } from "../../contracts/limits_deployments.ts";
 import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { engineError } from "../podman/engine_error.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;

@@ -7,7 +7,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { REPLACE_RETRY_MS } from "../../contracts/limits.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { engineError } from "../podman/engine_error.ts";
 
 const KEPT = entryOf(3, [containerOf("kept")]);

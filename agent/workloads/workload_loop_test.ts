@@ -2,7 +2,7 @@ import { assert, assertEquals, assertGreater, assertLess, assertStringIncludes }
 import { WORKLOAD_RESYNC_MS, WORKLOAD_RETRY_MAX_MS } from "../../contracts/limits.ts";
 import { settle } from "../../testing/fakes/fake_clock.ts";
 import { containerOf, entryOf, IMAGE, madeFrom } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/fakes/workload_world.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 
 const APP = containerOf("app");
 

@@ -8,8 +8,8 @@ import { WATCH_RECHECK_MS } from "../../contracts/limits.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
-import type { LineServer } from "../line_server.ts";
-import { forgetPeak } from "../process_memory.ts";
+import type { LineServer } from "../measure/line_server.ts";
+import { forgetPeak } from "../measure/process_memory.ts";
 import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
 import { type Readings, renderNumber } from "./report.ts";
 import {
@@ -24,7 +24,7 @@ import {
   takeWarnings,
   until,
   untilOnline,
-} from "./rig.ts";
+} from "./processes.ts";
 
 const SETTLE_S = WATCH_RECHECK_MS / 1_000;
 const HOUR_S = 3_600;

@@ -6,13 +6,13 @@
 import { parseArgs } from "node:util";
 import { errorText } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
-import { makeBenchDirectory, removeBenchDirectory } from "../bench_directory.ts";
-import { describeMachine, loadPerProcessor } from "../machine.ts";
+import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
+import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAgents } from "./agent_fleet.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureLogins } from "./logins.ts";
 import { type Readings, renderSizes } from "./report.ts";
-import type { FleetRun } from "./rig.ts";
+import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
 
 const HEARTBEAT_S = HEARTBEAT_INTERVAL_MS / 1_000;

@@ -5,7 +5,7 @@
  * @module
  */
 import type { Readings } from "./report.ts";
-import { type FleetRun, startDisposable, until } from "./rig.ts";
+import { type FleetRun, startDisposable, until } from "./processes.ts";
 import { measureServerSide } from "./scripted_fleet.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";

@@ -5,11 +5,11 @@
  */
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { type SecuredPlane, startSecuredPlane } from "../../testing/servers/identity/secured_plane.ts";
-import type { LineServer } from "../line_server.ts";
-import { runProgram } from "../run_program.ts";
+import type { LineServer } from "../measure/line_server.ts";
+import { runProgram } from "../../testing/run_program.ts";
 import { cpuS, memoryOf, nowS, sum } from "./meters.ts";
 import { type Readings, renderNumber } from "./report.ts";
-import { DEVICES_PER_HOST, type FleetRun, startHost, until } from "./rig.ts";
+import { DEVICES_PER_HOST, type FleetRun, startHost, until } from "./processes.ts";
 import { deviceIds } from "./simulated_device.ts";
 
 async function pinToOneCore(pid: number): Promise<void> {

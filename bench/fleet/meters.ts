@@ -8,8 +8,8 @@ import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { streamName } from "../../contracts/subjects.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import { findProgram } from "../../testing/find_program.ts";
-import { parseProcessMemory, type ProcessMemory } from "../process_memory.ts";
-import { runProgram } from "../run_program.ts";
+import { parseProcessMemory, type ProcessMemory } from "../measure/process_memory.ts";
+import { runProgram } from "../../testing/run_program.ts";
 
 /** `USER_HZ`, the same on x86_64 and aarch64. */
 const TICKS_PER_S = 100;

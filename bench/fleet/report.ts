@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { alignColumns, threeDigits } from "../render_figures.ts";
+import { alignColumns, threeDigits } from "../measure/render_figures.ts";
 
 /** Figures by name, which ends with the unit. NaN stands for one that could not be measured. */
 export type Readings = Record<string, number>;

@@ -16,7 +16,7 @@ import { systemClock } from "../../lib/deadline.ts";
 import { createLogger } from "../../lib/log.ts";
 import { silentNotifier } from "../../lib/systemd/notify.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { ScriptedUpdater } from "../../testing/fleet/scripted_updater.ts";
+import { ScriptedUpdater } from "../../testing/scripted/scripted_updater.ts";
 import type { WatchTally } from "./watch_tally.ts";
 
 /** The password of every user of the benchmark's server. */

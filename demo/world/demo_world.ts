@@ -12,10 +12,10 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { ATTEMPT_MAX_BYTES } from "../../contracts/limits.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
-import type { AgentBuild } from "../../testing/fleet/agent_builds.ts";
+import type { AgentBuild } from "../../testing/builds/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { ApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import {
   adminLogin,

@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { RUN_ID } from "../../testing/samples/task_samples.ts";
 import { readIntents } from "./read_buckets.ts";
 

@@ -9,7 +9,7 @@ import {
 } from "../../contracts/limits.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
 import { deviceAdvice, workloadAdvice } from "./advice.ts";
 import type { DeviceDetails } from "./sections.ts";

@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
 import { holdDocument } from "../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
+import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { planDevice } from "./device_plan.ts";
 
 const NOW_MS = Date.parse("2026-11-30T08:00:00.000Z");

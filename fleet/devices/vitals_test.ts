@@ -2,10 +2,10 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { AGENT_STEADY_AFTER_MS } from "../vitals.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
-import { Interner } from "../../operator/runtime/documents.ts";
 import { type DeviceBucket, FleetCache, holdDocument } from "../../operator/cache/fleet_cache.ts";
+import { Interner } from "../../operator/runtime/documents.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
+import { AGENT_STEADY_AFTER_MS } from "../vitals.ts";
 import { heartbeatFacts, nextVitals } from "./vitals.ts";
 
 function beat(changes: Partial<Heartbeat>) {

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import { ago, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { ago, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { nextReleaseStatus } from "../../testing/samples/status_samples.ts";
 import { pendingCount, problemText, releaseAdvice, releaseState } from "./kind.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { RolloutHistoryRecord } from "../../contracts/history.ts";
-import { FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { FLEET_NOW_MS, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { nextRollouts, RolloutSnapshot } from "./history.ts";
 

@@ -11,7 +11,7 @@ import {
 import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
-import { sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import type { DeviceView } from "./canaries.ts";
 import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";

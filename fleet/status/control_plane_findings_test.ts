@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, CREDENTIALS_EXPIRY_WARNING_MS } from "../../contracts/limits.ts";
-import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../access/alarms.ts";
 import { activateStore } from "../access/active_store.ts";
 import { readFleetView } from "./read_view.ts";

@@ -22,7 +22,7 @@ import {
   MemoryFleet,
   sampleDeviceStatus,
   sampleReleaseStatus,
-} from "../../testing/fleet/memory_fleet.ts";
+} from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import {
@@ -32,7 +32,7 @@ import {
   MINUTE_MS,
   silentFor,
   target,
-} from "../../testing/fleet/troubled_fleet.ts";
+} from "../../testing/fleetctl/troubled_fleet.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
 import { releaseState } from "../releases/kind.ts";
 import { deploymentState } from "../deployments/kind.ts";

@@ -9,7 +9,7 @@ import {
   sampleDeviceStatus,
   sampleHeartbeat,
   sampleReleaseStatus,
-} from "../../testing/fleet/memory_fleet.ts";
+} from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import {
@@ -19,7 +19,7 @@ import {
   MINUTE_MS,
   silentFor,
   target,
-} from "../../testing/fleet/troubled_fleet.ts";
+} from "../../testing/fleetctl/troubled_fleet.ts";
 import { FleetView } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";

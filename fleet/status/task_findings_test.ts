@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
-import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor } from "../../testing/fleet/troubled_fleet.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor } from "../../testing/fleetctl/troubled_fleet.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
 

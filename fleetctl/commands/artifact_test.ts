@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PUSH_FILES_MAX } from "../../contracts/limits.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
-import { parseLine, runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 
 const REFERENCE = "oci://registry.example/fleet/agent:1.5.0";
 

@@ -2,14 +2,14 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../contracts/buckets.ts";
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Labels } from "../../fleet/kind.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { readFleetView } from "../../fleet/status/read_view.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import type { OutputFormat } from "../render/output.ts";
 import { deploymentDevicesCommand } from "./deployment.ts";
 import { describeCommand } from "./describe.ts";
-import { readFleetView } from "../../fleet/status/read_view.ts";
 import { getCommand } from "./get.ts";
 import { watchCommand } from "./watch.ts";
 

@@ -3,9 +3,9 @@ import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../contracts
 import { SYSTEM_UPGRADES_LISTED_MAX } from "../../contracts/limits.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { planDocuments } from "../../fleet/tasks/plan.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../testing/fleet/scripted_system.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { describeCommand } from "./describe.ts";

@@ -6,7 +6,7 @@ import {
   sampleDeviceStatus,
   sampleHeartbeat,
   sampleReleaseStatus,
-} from "../../testing/fleet/memory_fleet.ts";
+} from "../../testing/fleetctl/memory_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { describeCommand } from "./describe.ts";

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";
 
 async function explain(words: string) {

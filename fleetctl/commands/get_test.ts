@@ -1,8 +1,8 @@
 import { assertEquals, assertFalse, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { alarmKey } from "../../fleet/access/alarms.ts";
-import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { EXIT } from "../errors.ts";

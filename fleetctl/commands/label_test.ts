@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { LABELS_MAX } from "../../contracts/limits.ts";
-import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { EXIT } from "../errors.ts";
 

@@ -5,11 +5,11 @@ import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
+import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
-import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { changeRelease } from "./release.ts";
 
 /** A store in which somebody else does something before each change, a number of times. */

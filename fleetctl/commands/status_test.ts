@@ -2,9 +2,9 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { FINDING_CODES } from "../../fleet/status/finding.ts";
-import { MemoryFleet, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
-import { parseLine, runLine } from "../../testing/fleet/memory_fleetctl.ts";
-import { addDevices, addRun, silentFor, target } from "../../testing/fleet/troubled_fleet.ts";
+import { MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { addDevices, addRun, silentFor, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 

@@ -10,9 +10,9 @@ import {
   MemoryFleet,
   sampleDeviceStatus,
   sampleHeartbeat,
-} from "../../testing/fleet/memory_fleet.ts";
+} from "../../testing/fleetctl/memory_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../testing/fleet/scripted_system.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { historyRecord } from "../../testing/samples/task_documents.ts";

@@ -1,7 +1,7 @@
 import { assert, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 
 const signed = (signature: string) => `https://files.example/agent?X-Amz-Signature=${signature}`;

@@ -2,8 +2,8 @@ import { assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";
 
 Deno.test("version shows the operator's version once it is recorded", async () => {

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { Condition } from "../../contracts/resource.ts";
-import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
-import { parseLine, runLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { endedStatus, runSpec } from "../../testing/samples/task_samples.ts";
 import { waitUntil } from "../../testing/wait_until.ts";

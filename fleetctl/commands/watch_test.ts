@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import type { Labels } from "../../fleet/kind.ts";
-import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
-import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { runSpec } from "../../testing/samples/task_samples.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import type { OutputFormat } from "../render/output.ts";
 import { watchCommand } from "./watch.ts";
 

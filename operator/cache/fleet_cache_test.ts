@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { sampleHeartbeat } from "../../testing/fleet/memory_fleet.ts";
+import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { type DeviceBucket, holdDocument } from "./fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";

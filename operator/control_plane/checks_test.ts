@@ -4,7 +4,7 @@ import { ALARM_REPEAT_MS } from "../../fleet/access/alarms.ts";
 import { busError, storeError } from "../../lib/bus/bus_error.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { MemoryFleet } from "../../testing/fleet/memory_fleet.ts";
+import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";

@@ -3,21 +3,21 @@ import { BUCKET_SPECS, BUCKETS, deploymentStatusKey, desiredStateFilter } from "
 import { FleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import { ScriptedDevice } from "../../testing/fleet/scripted_device.ts";
-import { scriptedGroups } from "../../testing/fleet/scripted_groups.ts";
+import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
+import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
+import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache, holdDocument } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
-import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 
 /** A reconciler over buckets in memory; its cache is what a test reads into it. */

@@ -5,7 +5,7 @@
  */
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { readToEnd, writeAll } from "../../lib/byte_io.ts";
-import { ScriptedUpdater } from "../fleet/scripted_updater.ts";
+import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
 
 /** A scripted updater behind a real Unix socket. */
 export class FakeUpdater {

@@ -20,7 +20,7 @@ import { openTestBus, type TestBus } from "../servers/nats/test_bus.ts";
 import { waitUntil } from "../wait_until.ts";
 import { type ArtifactHost, startArtifactHost } from "../servers/https/artifact_host.ts";
 import { createTestAuthority } from "../servers/https/test_authority.ts";
-import { type AgentBuild, buildAgent } from "./agent_builds.ts";
+import { type AgentBuild, buildAgent } from "../builds/agent_builds.ts";
 import { type DeviceSetup, FleetDevice } from "./fleet_device.ts";
 
 /** Times of the agents: the product's own, lowered so that a test need not wait for them. */

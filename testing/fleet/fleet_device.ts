@@ -9,7 +9,7 @@ import { binaryPath, type ManagedPaths, managedPaths, versionOfBinary } from "..
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { waitUntil } from "../wait_until.ts";
 import { askUpdater } from "./ask_updater.ts";
-import { type Child, startChild } from "./child_process.ts";
+import { type Child, startChild } from "../child_process.ts";
 
 /** What a device is set up with, as `install.sh` would. */
 export interface DeviceSetup {

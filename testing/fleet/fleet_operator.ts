@@ -4,7 +4,7 @@
  * @module
  */
 import { buildScript } from "../../build/script_form.ts";
-import { type Child, startChild } from "./child_process.ts";
+import { type Child, startChild } from "../child_process.ts";
 
 /** Times of the operator, lowered so that a test need not wait for them. */
 export const FAST_OPERATOR = {

@@ -1,7 +1,7 @@
 /** Devices as the earlier release has left them, under today's operator; a person still has its `fleetctl`. */
 import { assertEquals, assertGreater } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
-import { startChild } from "../../testing/fleet/child_process.ts";
+import { startChild } from "../../testing/child_process.ts";
 import type { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet } from "./mixed_fleet.ts";

@@ -1,8 +1,8 @@
 /** Scripts that drive `fleetctl` of the earlier release go on working: command lines, exit codes, and JSON. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
-import { parseLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
-import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { FIRST_RELEASE, nameOf, testWithRelease } from "./earlier_release.ts";
 import { operatorLogin, runWell } from "./mixed_fleet.ts";
 import { STORED_RELEASES, StoredRelease } from "./stored_release.ts";

@@ -7,7 +7,7 @@ import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
 import { refusedStatus } from "../../operator/controller/refusals.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
-import { clusterFleet, manifest, WAIT_MS } from "../integration/kubernetes/cluster_fleet.ts";
+import { clusterFleet, manifest, WAIT_MS } from "../../testing/operator/cluster_fleet.ts";
 import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
 import { installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
-import { tempFolder } from "../integration/control_plane/run_command.ts";
+import { tempFolder } from "../../testing/fleetctl/run_command.ts";
 import { run, testWithRelease } from "./earlier_release.ts";
 
 testWithRelease("the default build's installer upgrades a device that an earlier one set up", async (release) => {

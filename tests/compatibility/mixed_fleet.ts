@@ -11,12 +11,12 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { serveEngine } from "../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
-import { untilReported } from "../../testing/samples/reported_deployments.ts";
-import { type AgentBuild, buildAgent } from "../../testing/fleet/agent_builds.ts";
+import { untilReported } from "../../testing/agent/reported_deployments.ts";
+import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.ts";
 import { Fleet, type FleetOptions } from "../../testing/fleet/fleet.ts";
 import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
 import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 
 /** The container of the fleet's deployment. */

@@ -5,10 +5,10 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { republishes } from "../../lib/bus/republish.ts";
-import { ScriptedDevice } from "../../testing/fleet/scripted_device.ts";
-import { ScriptedSystem } from "../../testing/fleet/scripted_system.ts";
+import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
+import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
 import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 

@@ -12,9 +12,9 @@
 import { BUCKETS, deviceKey, runKey } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { untilReported } from "../../testing/samples/reported_deployments.ts";
+import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
-import { FleetctlProgram } from "../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { buildRelease, type EarlierRelease, FIXTURES, importFrom, nameOf } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
@@ -38,11 +38,11 @@ async function modulesOf(release: EarlierRelease) {
     load("tests/fakes/scripted_system.ts"),
   ]);
   return { ...builds, ...device, ...disk, ...machine, ...system } as
-    & typeof import("../../testing/fleet/agent_builds.ts")
-    & typeof import("../../testing/fleet/scripted_device.ts")
+    & typeof import("../../testing/builds/agent_builds.ts")
+    & typeof import("../../testing/scripted/scripted_device.ts")
     & typeof import("../../testing/fakes/memory_file_system.ts")
-    & typeof import("../simulation/system_upgrade/simulated_machine.ts")
-    & typeof import("../../testing/fleet/scripted_system.ts");
+    & typeof import("../../testing/updater/simulated_machine.ts")
+    & typeof import("../../testing/scripted/scripted_system.ts");
 }
 
 type Modules = Awaited<ReturnType<typeof modulesOf>>;

@@ -25,7 +25,7 @@ import { JournalStore } from "../../updater/agent_upgrade/journal.ts";
 import { ProcessRecordFile } from "../../updater/services/supervisor/agent_files.ts";
 import { LedgerStore } from "../../updater/system_upgrade/ledger.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { PATHS } from "../simulation/system_upgrade/simulated_machine.ts";
+import { PATHS } from "../../testing/updater/simulated_machine.ts";
 import { FIRST_RELEASE, nameOf } from "./earlier_release.ts";
 import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_release.ts";
 

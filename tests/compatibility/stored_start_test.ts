@@ -10,7 +10,7 @@ import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { buildAgent } from "../../testing/fleet/agent_builds.ts";
+import { buildAgent } from "../../testing/builds/agent_builds.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
@@ -20,7 +20,7 @@ import {
   MACHINE_SCENARIOS,
   newMachine,
   PATHS,
-} from "../simulation/system_upgrade/simulated_machine.ts";
+} from "../../testing/updater/simulated_machine.ts";
 import { operatorLogin, until } from "./mixed_fleet.ts";
 import { type RecordedJournal, STORED_RELEASES, type StoredRelease } from "./stored_release.ts";
 

@@ -1,6 +1,6 @@
 /** A deployment that says more than the agent of the earlier release knows. */
 import { assertEquals, assertNotEquals } from "@std/assert";
-import { untilReported } from "../../testing/samples/reported_deployments.ts";
+import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { FIRST_RELEASE, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, resource } from "./mixed_fleet.ts";
 

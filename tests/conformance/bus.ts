@@ -11,7 +11,14 @@ import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { testBusFaults } from "./bus_faults.ts";
 import { testBusSpace } from "./bus_space.ts";
-import { type BusWorld, bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "./bus_world.ts";
+import {
+  type BusSubject,
+  bytes,
+  type RegisterTest,
+  SMALL_BUCKET,
+  text,
+  WatchTaker,
+} from "../../testing/conformance/bus_subject.ts";
 
 const FLEET_SIZE = 10;
 
@@ -21,8 +28,8 @@ const FLEET_SIZE = 10;
  * @param adapter Name of the adapter, for the tests' names
  * @param open Makes a new world
  */
-export function testBus(adapter: string, open: () => Promise<BusWorld>): void {
-  const test = (name: string, body: (world: BusWorld) => Promise<void>) => {
+export function testBus(adapter: string, open: () => Promise<BusSubject>): void {
+  const test = (name: string, body: (world: BusSubject) => Promise<void>) => {
     Deno.test(`${adapter}: ${name}`, async () => {
       const world = await open();
       try {
@@ -44,7 +51,7 @@ async function codeOf(work: () => Promise<unknown>): Promise<string> {
   return (await assertRejects(work, FleetError)).code;
 }
 
-function infoBucket(world: BusWorld): Promise<KvBucket> {
+function infoBucket(world: BusSubject): Promise<KvBucket> {
   return world.bus.bucket(BUCKETS.deviceInfo);
 }
 

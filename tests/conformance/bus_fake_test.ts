@@ -4,10 +4,10 @@ import { FleetError } from "../../contracts/errors.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { testBus } from "./bus.ts";
-import { bytes, text } from "./bus_world.ts";
-import { openMemoryBusWorld } from "./memory_bus_world.ts";
+import { bytes, text } from "../../testing/conformance/bus_subject.ts";
+import { openMemoryBusSubject } from "./memory_bus_subject.ts";
 
-testBus("bus in memory", openMemoryBusWorld);
+testBus("bus in memory", openMemoryBusSubject);
 
 async function openMemoryBus(nowMs?: () => number) {
   const broker = new MemoryBroker(nowMs);

@@ -7,7 +7,7 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { BusStatus } from "../../lib/bus/port.ts";
-import { bytes, type RegisterTest, text, WatchTaker } from "./bus_world.ts";
+import { bytes, type RegisterTest, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
 
 async function errorOf(work: () => Promise<unknown>): Promise<FleetError> {
   return await assertRejects(work, FleetError);

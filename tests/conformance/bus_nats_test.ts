@@ -1,4 +1,4 @@
 import { testBus } from "./bus.ts";
-import { openNatsBusWorld } from "./nats_bus_world.ts";
+import { openNatsBusSubject } from "./nats_bus_subject.ts";
 
-testBus("bus over NATS", openNatsBusWorld);
+testBus("bus over NATS", openNatsBusSubject);

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "./bus_world.ts";
+import { bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
 
 const { name } = SMALL_BUCKET;
 

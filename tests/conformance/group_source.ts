@@ -10,8 +10,8 @@ import { DEVICE_GROUPS_MAX_BYTES, GROUPS_MAX } from "../../contracts/limits.ts";
 import { createLogger } from "../../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "../../operator/cache/group_source.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
-import { type BusWorld, bytes } from "./bus_world.ts";
-import { documentOf, followed, GroupsWorld } from "./group_source_world.ts";
+import { type BusSubject, bytes } from "../../testing/conformance/bus_subject.ts";
+import { documentOf, followed, GroupsSubject } from "./group_source_subject.ts";
 
 /**
  * Registers the suite.
@@ -19,13 +19,13 @@ import { documentOf, followed, GroupsWorld } from "./group_source_world.ts";
  * @param adapter Name of the bus, for the tests' names
  * @param open Makes an empty broker
  */
-export function testGroupSources(adapter: string, open: () => Promise<BusWorld>): void {
-  const test = (name: string, body: (world: GroupsWorld) => Promise<void>) =>
+export function testGroupSources(adapter: string, open: () => Promise<BusSubject>): void {
+  const test = (name: string, body: (world: GroupsSubject) => Promise<void>) =>
     Deno.test(`groups, ${adapter}: ${name}`, async () => {
       const bus = await open();
       try {
         await bus.bus.ensureBuckets(BUCKET_SPECS, 10, 1);
-        await body(await GroupsWorld.open(bus));
+        await body(await GroupsSubject.open(bus));
       } finally {
         await bus.close();
       }
@@ -36,11 +36,11 @@ export function testGroupSources(adapter: string, open: () => Promise<BusWorld>)
   testLoss(test);
 }
 
-type RegisterTest = (name: string, body: (world: GroupsWorld) => Promise<void>) => void;
+type RegisterTest = (name: string, body: (world: GroupsSubject) => Promise<void>) => void;
 
 function testBothSources(test: RegisterTest): void {
   for (const kind of ["device-spec", "bucket"] as const) {
-    const make = (world: GroupsWorld) =>
+    const make = (world: GroupsSubject) =>
       kind === "bucket" ? new BucketGroupSource({ bus: world.bus, log: world.log }) : deviceSpecGroups;
 
     test(`${kind} gives a retired device no groups`, async (world) => {
@@ -105,7 +105,7 @@ function testBothSources(test: RegisterTest): void {
   }
 }
 
-async function codeOf(source: BucketGroupSource, world: GroupsWorld, id = "d1"): Promise<string> {
+async function codeOf(source: BucketGroupSource, world: GroupsSubject, id = "d1"): Promise<string> {
   const device = await world.device(id);
   const error = await assertRejects(() => source.groupsOf(device), FleetError);
   return `${error.code} ${error.retry}`;

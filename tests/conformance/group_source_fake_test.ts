@@ -1,4 +1,4 @@
 import { testGroupSources } from "./group_source.ts";
-import { openMemoryBusWorld } from "./memory_bus_world.ts";
+import { openMemoryBusSubject } from "./memory_bus_subject.ts";
 
-testGroupSources("memory", openMemoryBusWorld);
+testGroupSources("memory", openMemoryBusSubject);

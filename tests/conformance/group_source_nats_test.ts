@@ -1,4 +1,4 @@
 import { testGroupSources } from "./group_source.ts";
-import { openNatsBusWorld } from "./nats_bus_world.ts";
+import { openNatsBusSubject } from "./nats_bus_subject.ts";
 
-testGroupSources("NATS", openNatsBusWorld);
+testGroupSources("NATS", openNatsBusSubject);

@@ -8,11 +8,11 @@ import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_ID_MAX_CHARS, GROUPS_MAX, LABELS_MAX } from "../../contracts/limits.ts";
 import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
-import { sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { testImmutableSpec } from "./immutable_spec.ts";
 import { testChanges, testWatch } from "./resource_store_changes.ts";
-import { device, made, type RegisterTest, SPEC, type StoreWorld } from "./resource_store_world.ts";
+import { device, made, type RegisterTest, SPEC, type StoreSubject } from "../../testing/conformance/store_subject.ts";
 
 const WORKLOAD = deployment({ name: "web" }).spec;
 
@@ -25,7 +25,7 @@ const WORKLOAD = deployment({ name: "web" }).spec;
  */
 export function testResourceStore<C = undefined>(
   adapter: string,
-  open: (context: C) => Promise<StoreWorld>,
+  open: (context: C) => Promise<StoreSubject>,
   register: (name: string, body: (context: C) => Promise<void>) => void = (name, body) =>
     Deno.test(name, () => body(undefined as C)),
 ): void {

@@ -5,7 +5,7 @@
  */
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { device, EventTaker, made, type RegisterTest, SPEC } from "./resource_store_world.ts";
+import { device, EventTaker, made, type RegisterTest, SPEC } from "../../testing/conformance/store_subject.ts";
 
 export function testChanges(test: RegisterTest): void {
   test("changes() reports everything, or of what a watch has not told yet", async (store, world) => {

@@ -1,6 +1,6 @@
 import { FakeServiceManager } from "../../testing/fakes/fake_service_manager.ts";
-import { createProcessSubject } from "../../testing/fakes/process_service_subject.ts";
-import type { ServiceProgram } from "../../testing/fakes/service_program.ts";
+import { createProcessSubject } from "../../testing/conformance/process_service_subject.ts";
+import type { ServiceProgram } from "../../testing/conformance/service_program.ts";
 import { type SubjectFactory, testServiceManager } from "./service_manager.ts";
 
 const createFake: SubjectFactory = ({ startTimeoutMs, restartDelayMs }) => {

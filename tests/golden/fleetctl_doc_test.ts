@@ -13,7 +13,7 @@ import { TASK_PHASE_NAMES } from "../../fleet/tasks/device_list.ts";
 import { connectionConfig } from "../../fleetctl/connection/settings.ts";
 import { EXIT, EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { readManifest } from "../../fleetctl/manifest/read_manifest.ts";
-import { parseLine } from "../../testing/fleet/memory_fleetctl.ts";
+import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 
 const PAGES = [
   "",

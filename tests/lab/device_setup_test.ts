@@ -13,7 +13,7 @@ import { GATEWAY } from "./lab_network.ts";
 import { LAB_SYSTEMS, type LabSystem } from "./lab_image.ts";
 import { labProblem } from "./lab_machine.ts";
 import { reportResult } from "./lab_report.ts";
-import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "./lab_toolchain.ts";
+import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../testing/builds/lab_toolchain.ts";
 
 const BUILD = new URL("../../build/main.ts", import.meta.url).pathname;
 const DEVICE_ID = "lab-setup";

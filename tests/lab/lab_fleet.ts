@@ -13,16 +13,16 @@ import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { askUpdater } from "../../testing/fleet/ask_updater.ts";
-import { type AgentBuild, defectPrelude } from "../../testing/fleet/agent_builds.ts";
+import { type AgentBuild, defectPrelude } from "../../testing/builds/agent_builds.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { BEHAVIOUR_FILE, type LabBehaviour, labPrelude } from "./lab_agent.ts";
 import type { Device, DeviceKind, DeviceRun } from "./device.ts";
 import { CONTAINERS } from "./lab_device.ts";
 import { type LabSystem, systemArchitecture } from "./lab_image.ts";
-import { buildLabProgram, type LabProgram } from "./lab_program.ts";
+import { buildLabProgram, type LabProgram } from "../../testing/builds/lab_program.ts";
 import { makeLabRelease } from "./lab_release.ts";
-import { deviceDeno } from "./lab_toolchain.ts";
+import { deviceDeno } from "../../testing/builds/lab_toolchain.ts";
 
 /** The one device of a lab fleet. */
 export const DEVICE_ID = "lab-1";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { ImageRegistry } from "../integration/podman/image_registry.ts";
+import { ImageRegistry } from "../../testing/servers/podman/image_registry.ts";
 import type { Device } from "./device.ts";
 import type { LabFleet } from "./lab_fleet.ts";
 import { CONTAINER_STORAGE } from "./lab_image.ts";

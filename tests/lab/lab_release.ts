@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import type { Architecture, BinaryForm } from "../../contracts/formats.ts";
 import { labPrelude } from "./lab_agent.ts";
-import { buildLabProgram } from "./lab_program.ts";
+import { buildLabProgram } from "../../testing/builds/lab_program.ts";
 
 const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
 const UNITS = ["fleet-agent.service", "fleet-updater.service"] as const;

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { MemoryFleet } from "../../../testing/fleet/memory_fleet.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { KubeClient } from "./client.ts";
 import { DeletionLedger } from "./deletion_ledger.ts";
 

@@ -1,8 +1,8 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { deleteCommand } from "../delete.ts";
 import { changeReleaseCommand, type ReleaseChange } from "../release.ts";

@@ -3,7 +3,7 @@ import { type AgentRelease, releaseIdentity } from "../../../contracts/agent_rel
 import type { Device, DeviceStatus } from "../../../contracts/device_resource.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { sampleDeviceStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, deployment, release } from "../../../testing/samples/operator_samples.ts";
 import type { InputOf, ManifestInput, ReleaseInput } from "../../manifest/decode_manifest.ts";
 import type { FleetState } from "./impact.ts";

@@ -3,7 +3,7 @@ import type { AgentRelease, AgentReleaseStatus } from "../../../contracts/agent_
 import type { Device, DeviceStatus } from "../../../contracts/device_resource.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, digest, release } from "../../../testing/samples/operator_samples.ts";
 import type { ReleaseInput } from "../../manifest/decode_manifest.ts";
 import { newBinaries, refuseRebuiltVersions } from "./rebuilt_version.ts";

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Child, startChild } from "../../fleet/child_process.ts";
+import { type Child, startChild } from "../../child_process.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { type FaultProxy, startFaultProxy } from "./fault_proxy.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { buildScript } from "../../../build/script_form.ts";
-import { type Child, startChild } from "../../fleet/child_process.ts";
+import { type Child, startChild } from "../../child_process.ts";
 import { type ControlPlaneOptions, startControlPlane } from "../nats/control_plane.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { TestIssuer } from "./test_issuer.ts";

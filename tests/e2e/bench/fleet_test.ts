@@ -1,5 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
-import { runProgram } from "../../../bench/run_program.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 
 Deno.test("the fleet benchmark takes a tiny fleet through a release and a server restart", async () => {

@@ -15,7 +15,7 @@ import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
-import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../lab/lab_toolchain.ts";
+import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;

@@ -9,13 +9,13 @@ import { fileURLToPath } from "node:url";
 import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
-import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { serveEngine } from "../../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { containerOf, entryDocument, IMAGE } from "../../../testing/samples/workload_samples.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
-import { ProcessFixture } from "../../integration/agent/agent_process.ts";
-import { FleetctlWorld } from "../../integration/fleetctl/fleetctl_world.ts";
+import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { FleetctlOnNats } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -63,7 +63,7 @@ Deno.test("lessOne() leaves out a flag, or one name of a list", () => {
 });
 
 /** Starts an agent and says why it does not report; null when it does. */
-async function reports(fixture: ProcessFixture, bootId: string): Promise<string | null> {
+async function reports(fixture: ProcessDevice, bootId: string): Promise<string | null> {
   const agent = fixture.start();
   try {
     await agent.untilReady();
@@ -81,7 +81,7 @@ async function reports(fixture: ProcessFixture, bootId: string): Promise<string 
 }
 
 /** Starts an agent and says why it does not look for its user's Podman; null when it does. */
-async function looksForPodman(fixture: ProcessFixture): Promise<string | null> {
+async function looksForPodman(fixture: ProcessDevice): Promise<string | null> {
   const agent = fixture.start();
   const looked = () => agent.ready || agent.output.includes('"step":"podman"');
   await waitUntil("the step", () => agent.code !== undefined || looked(), 60_000);
@@ -90,7 +90,7 @@ async function looksForPodman(fixture: ProcessFixture): Promise<string | null> {
 }
 
 /** Starts an agent and says why it does not run a container of an image that it must pull; null when it does. */
-async function pullsImage(fixture: ProcessFixture): Promise<string | null> {
+async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
   const engine = new FakeEngine();
   engine.registry.set(IMAGE, "image");
   const socket = `${fixture.root}/${crypto.randomUUID().slice(0, 8)}.sock`;
@@ -105,7 +105,7 @@ async function pullsImage(fixture: ProcessFixture): Promise<string | null> {
 }
 
 /** Starts an agent on a server that has no buckets, which only one who trusts it sees; null when it does. */
-async function trustsSystem(fixture: ProcessFixture): Promise<string | null> {
+async function trustsSystem(fixture: ProcessDevice): Promise<string | null> {
   const agent = fixture.start();
   await agent.end();
   return agent.output.includes("there is no such bucket") ? null : agent.output;
@@ -124,7 +124,7 @@ async function proxiedIssuer(directory: string) {
 }
 
 /** Starts an agent and says why it gets no access token; null when it does. */
-async function getsToken(fixture: ProcessFixture): Promise<string | null> {
+async function getsToken(fixture: ProcessDevice): Promise<string | null> {
   const agent = fixture.start();
   const ended = () => agent.code !== undefined || /(got an|cannot renew the) access token/.test(agent.output);
   await waitUntil("the token request", ended, 60_000);
@@ -133,7 +133,7 @@ async function getsToken(fixture: ProcessFixture): Promise<string | null> {
 }
 
 Deno.test("fleet-agent has the least permissions: without any one it is not ready, or does not report", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await using tls = await startTlsNatsServer();
     await using remote = await proxiedIssuer(fixture.root);
     const identity = { ...await remote.issuer.enroll("a", `${fixture.root}/key.json`), caFile: remote.caFile };
@@ -228,7 +228,7 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
 });
 
 Deno.test("fleetctl has the least permissions: without any one it does not get, apply, help or fetch", async () => {
-  const world = await FleetctlWorld.open();
+  const world = await FleetctlOnNats.open();
   await using tls = await startTlsNatsServer();
   const authority = await createTestAuthority();
   const host = startArtifactHost({ certificate: await authority.issue(), urlHost: "localhost" });

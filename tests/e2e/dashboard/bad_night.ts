@@ -12,9 +12,9 @@ import type { TaskHistoryRecord } from "../../../contracts/task_run.ts";
 import type { ResourceOf } from "../../../fleet/resource_store.ts";
 import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { deployment, digest, release } from "../../../testing/samples/operator_samples.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/fleet/scripted_system.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
 
 /** `minutes` is how long ago the broker should have received it. */

@@ -4,16 +4,16 @@ import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
-import { sampleDeviceStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
-import { OperatorWorld } from "../../integration/operator/operator_world.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
-import { MARKUP, personalDashboard } from "./dashboard_world.ts";
+import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 
 browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
-  const world = await OperatorWorld.open({ connect: () => plane.connect("operator"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("operator"), close: async () => {} });
   await using _ = { [Symbol.asyncDispose]: () => world.close() };
   const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS });
   await using dashboard = await personalDashboard(plane);

@@ -9,7 +9,7 @@ import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { browserTest, sees } from "./browser.ts";
-import { MARKUP, storeBadNight, teamDashboard } from "./dashboard_world.ts";
+import { MARKUP, storeBadNight, teamDashboard } from "./built_dashboards.ts";
 
 /** What each page must show. */
 const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {

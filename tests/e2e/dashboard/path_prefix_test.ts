@@ -7,7 +7,7 @@ import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { startServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
-import { storeBadNight, teamDashboard } from "./dashboard_world.ts";
+import { storeBadNight, teamDashboard } from "./built_dashboards.ts";
 
 const NAME = "a team's dashboard works under a path prefix behind nginx";
 const nginx = findServer("nginx");

@@ -8,7 +8,7 @@
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { Dashboard } from "../../../dashboard/server.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { FLEET_NOW_MS, MemoryFleet } from "../../../testing/fleet/memory_fleet.ts";
+import { FLEET_NOW_MS, MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { BadNight } from "./bad_night.ts";
 import { launchBrowser, sees } from "./browser.ts";
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } from "@std/assert";
 import { LARGE_PAGES_MARK } from "../../../build/large_pages.ts";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { AGENT_LINK, JOURNAL, LIBRARY, link, UPDATER_LINK } from "./installed_device.ts";
 
 const PI_4 = { env: { FAKE_MACHINE: "aarch64" } };
@@ -9,7 +9,11 @@ const WARNING = "Warning: this release was not built for 16 KiB pages";
 const CRASH = '[ "$(getconf PAGESIZE)" = 4096 ] || { ulimit -c 0; kill -SEGV $$; }\n';
 
 /** A release with both build types. Unless it is padded, its compiled programs crash with large pages. */
-async function armRelease(world: InstallWorld, version: string, { padded = true, deno = true } = {}): Promise<string> {
+async function armRelease(
+  world: InstallSandbox,
+  version: string,
+  { padded = true, deno = true } = {},
+): Promise<string> {
   const release = await world.release(version, ["aarch64", "script"]);
   for (const name of ["fleet-agent", "fleet-updater"]) {
     const path = `${release}/bin/aarch64/${name}`;
@@ -22,7 +26,7 @@ async function armRelease(world: InstallWorld, version: string, { padded = true,
   return release;
 }
 
-async function assertInstalls(world: InstallWorld, args: string[], machine: typeof PI_4, form: string) {
+async function assertInstalls(world: InstallSandbox, args: string[], machine: typeof PI_4, form: string) {
   const { code, err, out } = await world.live(args, machine);
   assertEquals([code, err], [0, ""]);
   for (const path of [AGENT_LINK, UPDATER_LINK]) {
@@ -32,14 +36,14 @@ async function assertInstalls(world: InstallWorld, args: string[], machine: type
 }
 
 Deno.test("install.sh chooses compiled programs that run with 16 KiB pages", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const out = await assertInstalls(world, firstInstall(world, await armRelease(world, "1.0.0")), PI_5, "compiled");
     assertFalse(out.includes(WARNING));
     assertFalse(`${LIBRARY}/deno` in await world.tree());
   }));
 
 Deno.test("install.sh falls back to scripts after a crash, and keeps them until it is told otherwise", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await armRelease(world, "1.0.0", { padded: false }));
     const before = await world.tree();
     const fallback = /does not run on this machine: .*Segmentation fault.*\nUsing the script build/;
@@ -55,7 +59,7 @@ Deno.test("install.sh falls back to scripts after a crash, and keeps them until 
   }));
 
 Deno.test("install.sh does not fall back without a Deno, against --form, or from a damaged download", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const refused = async (release: string, message: RegExp, ...options: string[]) => {
       const { code, err } = await world.live([...firstInstall(world, release), ...options], PI_5);
       assertMatch(err, message);
@@ -73,7 +77,7 @@ Deno.test("install.sh does not fall back without a Deno, against --form, or from
   }));
 
 Deno.test("install.sh warns that a card may not survive a move to 16 KiB pages, and repairs one that moved", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await armRelease(world, "1.0.0", { padded: false }));
     assertStringIncludes(await assertInstalls(world, args, PI_4, "compiled"), WARNING);
     await world.write(world.device(JOURNAL), "{}");
@@ -82,7 +86,7 @@ Deno.test("install.sh warns that a card may not survive a move to 16 KiB pages, 
   }));
 
 Deno.test("install.sh does not mistake a noexec temporary directory for a crash", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     // Mounting needs root, so files there just never become executable.
     const chmod = '#!/bin/sh\ncase $2 in "$TMPDIR"/tmp.*) set -- 644 "$2" ;; esac\nexec /bin/chmod "$@"\n';
     await world.write(world.path("fakes/chmod"), chmod, 0o755);
@@ -92,7 +96,7 @@ Deno.test("install.sh does not mistake a noexec temporary directory for a crash"
   }));
 
 Deno.test("install.sh gives an aarch64 image scripts if it can, and otherwise only padded programs", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const prepare = (release: string, ...options: string[]) =>
       world.run([...firstInstall(world, release), "--root", world.root, "--arch=aarch64", "--dry-run", ...options]);
     assertStringIncludes((await prepare(await armRelease(world, "1.0.0"))).out, "Using the script build");

@@ -1,19 +1,24 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { buildScript } from "../../../build/script_form.ts";
 import { identitySettings } from "../../../lib/identity/identity_settings.ts";
-import { InstallWorld } from "./install_world.ts";
+import { InstallSandbox } from "./install_sandbox.ts";
 
 const DEPLOY = new URL("../../../deploy/", import.meta.url);
 const ZITADEL = ["--zitadel-url", "https://id.example/", "--zitadel-project", "42"];
 
-async function refuses(world: InstallWorld, args: readonly string[], exitCode: number, message: string): Promise<void> {
+async function refuses(
+  world: InstallSandbox,
+  args: readonly string[],
+  exitCode: number,
+  message: string,
+): Promise<void> {
   const { code, err } = await world.live(args);
   assertStringIncludes(err, message);
   assertEquals([code, err.trim().split("\n").length], [exitCode, 1], err);
 }
 
 Deno.test("--zitadel-key configures the identity, and leaves no copy of a replaced key", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const device = ["--from", await world.release("1.0.0"), "--device-id", "d", "--nats-server", "tls://nats.example"];
     const keyed = [...device, "--zitadel-key", world.path("key")];
     await world.write(world.path("key"), "a token");
@@ -37,7 +42,7 @@ Deno.test("--zitadel-key configures the identity, and leaves no copy of a replac
   }));
 
 Deno.test("--oidc-key configures a client that signs its own assertions", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const device = ["--from", await world.release("1.0.0"), "--device-id", "d", "--nats-server", "tls://nats.example"];
     const key = ["--oidc-key", world.path("key")];
     // Some issuers call themselves so, and tokens must match exactly.
@@ -63,7 +68,7 @@ Deno.test("--oidc-key configures a client that signs its own assertions", () =>
 
 // The lab's `production-guide` scenario starts the services.
 Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const printing = (path: string, line: string) => world.write(path, `#!/bin/sh\necho '${line}'\n`, 0o755);
     await printing(`${release}/bin/x86_64/fleet-operator`, "fleet-operator 1.0.0");

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } 
 import { agentConfig } from "../../../agent/config.ts";
 import { readConfig } from "../../../lib/config/read_config.ts";
 import { updaterConfig } from "../../../updater/config.ts";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 const AGENT = "/usr/lib/harmony-fleet/fleet-agent-v1.0.0";
 const UPDATER = "/usr/lib/harmony-fleet/fleet-updater-v1.0.0";
@@ -25,7 +25,7 @@ async function prefersApplets(): Promise<boolean> {
 
 for (const shell of await shells()) {
   Deno.test(`install.sh sets a device up, starts it, and waits for READY (${shell})`, () =>
-    InstallWorld.use(async (world) => {
+    InstallSandbox.use(async (world) => {
       const release = await world.release("1.0.0");
       const before = await world.tree(release);
       // A device whose login shell is busybox has it as sh.
@@ -61,7 +61,7 @@ for (const shell of await shells()) {
 }
 
 Deno.test("install.sh writes configurations that agent and updater read", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     for (const name of ["token", "creds", "ca", "artifacts"]) await world.write(world.path(name), name);
     const configure = async (...options: string[]) => {
@@ -110,7 +110,7 @@ Deno.test("install.sh writes configurations that agent and updater read", () =>
   }));
 
 Deno.test("install.sh takes whole configurations", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.write(world.path("agent"), '{"the":"agent"}');
     await world.write(world.path("updater"), '{"the":"updater"}');
@@ -122,7 +122,7 @@ Deno.test("install.sh takes whole configurations", () =>
   }));
 
 Deno.test("install.sh changes nothing when everything is as it should be, with options and without", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();
     const args = firstInstall(world, release);
@@ -141,7 +141,7 @@ Deno.test("install.sh changes nothing when everything is as it should be, with o
   }));
 
 Deno.test("install.sh repairs what was changed by hand", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = firstInstall(world, release);
     assertEquals((await world.live(args)).code, 0);
@@ -158,7 +158,7 @@ Deno.test("install.sh repairs what was changed by hand", () =>
   }));
 
 Deno.test("install.sh --dry-run says what it would do and does nothing", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const before = await world.tree();
     // Nobody has to be root to look.
@@ -174,7 +174,7 @@ Deno.test("install.sh --dry-run says what it would do and does nothing", () =>
   }));
 
 Deno.test("install.sh --no-start starts nothing, and the next run does", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     assertEquals((await world.live([...firstInstall(world, release), "--no-start"])).code, 0);
     assertEquals((await world.orders()).filter((order) => / (?:start|restart|stop) /.test(order)), []);
@@ -185,7 +185,7 @@ Deno.test("install.sh --no-start starts nothing, and the next run does", () =>
   }));
 
 Deno.test("install.sh --root prepares an image: nothing is run, the first boot makes user and owners", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0", ["aarch64", "script"]);
     const args = [...firstInstall(world, release), "--root", world.root, "--arch", "aarch64", "--form", "compiled"];
     const { code, err } = await world.run(args);
@@ -208,7 +208,7 @@ Deno.test("install.sh --root prepares an image: nothing is run, the first boot m
   }));
 
 Deno.test("install.sh prepares an aarch64 image for pages of any size, unless it is told the form", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0", ["x86_64", "aarch64", "script"]);
     const prepare = (...options: string[]) =>
       world.run([...firstInstall(world, release), "--root", world.root, "--dry-run", ...options]);
@@ -227,7 +227,7 @@ Deno.test("install.sh prepares an aarch64 image for pages of any size, unless it
   }));
 
 Deno.test("install.sh gives the agent's user rootless Podman where Podman is", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();
     await world.write(world.device("/etc/subuid"), "somebody:100000:65536\nother:300000:1000\n");
@@ -248,7 +248,7 @@ Deno.test("install.sh gives the agent's user rootless Podman where Podman is", (
   }));
 
 Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingering and the socket to its boot", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = [...firstInstall(world, await world.release("1.0.0")), "--root", world.root];
     const atBoot = "/usr/lib/tmpfiles.d/harmony-fleet-podman.conf";
     await world.write(world.device("/etc/subuid"), "somebody:100000:65536");
@@ -273,7 +273,7 @@ Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingerin
   }));
 
 Deno.test("install.sh asks no Podman for a unit that it does not have", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman({ restarts: false });
     const { code, err } = await world.live(firstInstall(world, release));
@@ -283,7 +283,7 @@ Deno.test("install.sh asks no Podman for a unit that it does not have", () =>
   }));
 
 Deno.test("install.sh enables linger by hand where logind refuses to", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();
     await world.tell("fail-loginctl", "");

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import { firstInstall, type InstallWorld } from "./install_world.ts";
+import { firstInstall, type InstallSandbox } from "./install_sandbox.ts";
 
 export const AGENT_LINK = "/usr/local/bin/fleet-agent";
 export const UPDATER_LINK = "/usr/local/sbin/fleet-updater";
@@ -17,7 +17,7 @@ export const LIBRARY = "/usr/lib/harmony-fleet";
  * @param options More options of `install.sh`
  * @returns the release 1.1.0
  */
-export async function installed(world: InstallWorld, ...options: string[]): Promise<string> {
+export async function installed(world: InstallSandbox, ...options: string[]): Promise<string> {
   const { code, err } = await world.live([...firstInstall(world, await world.release("1.0.0")), ...options]);
   assertEquals([code, err], [0, ""]);
   await world.write(world.device(JOURNAL), "{}");
@@ -26,11 +26,11 @@ export async function installed(world: InstallWorld, ...options: string[]): Prom
 }
 
 /** The orders that start, stop or restart something. */
-export async function actions(world: InstallWorld): Promise<string[]> {
+export async function actions(world: InstallSandbox): Promise<string[]> {
   return (await world.orders()).filter((order) => / (?:start|stop|restart) /.test(order));
 }
 
 /** Where a link of the device leads. */
-export function link(world: InstallWorld, path: string): Promise<string> {
+export function link(world: InstallSandbox, path: string): Promise<string> {
   return Deno.readLink(world.device(path));
 }

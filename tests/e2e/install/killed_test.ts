@@ -1,16 +1,16 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 const KILLED = 137;
 /** What the kernel's lock and the system's own services leave. */
 const INCIDENTAL = /\.lock$|^\/run|\/linger/;
 
-async function settled(world: InstallWorld): Promise<Record<string, string>> {
+async function settled(world: InstallSandbox): Promise<Record<string, string>> {
   return Object.fromEntries(Object.entries(await world.tree()).filter(([path]) => !INCIDENTAL.test(path)));
 }
 
 /** Nothing that has its final name is half of anything. */
-async function assertWhole(world: InstallWorld, when: string): Promise<void> {
+async function assertWhole(world: InstallSandbox, when: string): Promise<void> {
   for (const [path, what] of Object.entries(await world.tree())) {
     const name = path.split("/").at(-1) ?? "";
     if (name.startsWith(".harmony-install.")) continue;
@@ -28,17 +28,17 @@ async function assertWhole(world: InstallWorld, when: string): Promise<void> {
 
 interface Killed {
   /** Makes the device that the run begins with. */
-  readonly begin: (world: InstallWorld) => Promise<void>;
-  readonly args: (world: InstallWorld) => string[];
+  readonly begin: (world: InstallSandbox) => Promise<void>;
+  readonly args: (world: InstallSandbox) => string[];
   /** What must hold of every device on which the run was killed. */
-  readonly always?: (world: InstallWorld, when: string) => Promise<void>;
+  readonly always?: (world: InstallSandbox, when: string) => Promise<void>;
 }
 
 /** Kills a run before each of its changes, and lets another one finish. */
 async function killEverywhere({ args, begin, always = () => Promise.resolve() }: Killed): Promise<void> {
   let wanted: Record<string, string> = {};
   let calls = 0;
-  await InstallWorld.use(async (world) => {
+  await InstallSandbox.use(async (world) => {
     await begin(world);
     const { code, err } = await world.live(args(world), { killAt: -1 });
     assertEquals([code, err], [0, ""]);
@@ -47,7 +47,7 @@ async function killEverywhere({ args, begin, always = () => Promise.resolve() }:
   });
   assert(calls > 20, `${calls} calls`);
   const one = (killAt: number) =>
-    InstallWorld.use(async (world) => {
+    InstallSandbox.use(async (world) => {
       const when = `killed at ${killAt} of ${calls}`;
       await begin(world);
       const killed = await world.live(args(world), { killAt });
@@ -102,7 +102,7 @@ Deno.test("an uninstall that was killed is finished by the next run", () =>
   }));
 
 Deno.test("what was changed and not yet restarted is restarted by the next run", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
     const release = await world.release("2.0.0");
     const args = ["--from", release, "--switch-agent"];

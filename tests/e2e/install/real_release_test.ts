@@ -1,11 +1,11 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
-import { InstallWorld } from "./install_world.ts";
+import { InstallSandbox } from "./install_sandbox.ts";
 
 const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;
 
 Deno.test("the install.sh of a built release installs its programs, and they run", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = world.path("release");
     const built = await new Deno.Command(Deno.execPath(), {
       args: ["run", "--quiet", "--allow-all", BUILD, "--out", release, "--format=script", "--version=3.2.1"],

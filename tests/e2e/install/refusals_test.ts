@@ -1,9 +1,9 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 async function assertRefused(
-  world: InstallWorld,
+  world: InstallSandbox,
   args: readonly string[],
   message: RegExp,
   { code = 1, env = {} }: { readonly code?: number; readonly env?: Record<string, string> } = {},
@@ -18,7 +18,7 @@ async function assertRefused(
 }
 
 Deno.test("install.sh refuses an unsupported system in one line", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await world.release("1.0.0"));
     const refused = (env: Record<string, string>, message: RegExp) => assertRefused(world, args, message, { env });
     await refused({ FAKE_KERNEL: "Darwin" }, /cannot install on Darwin/);
@@ -35,7 +35,7 @@ Deno.test("install.sh refuses an unsupported system in one line", () =>
   }));
 
 Deno.test("install.sh accepts every glibc from 2.27", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = [...firstInstall(world, await world.release("1.0.0")), "--dry-run"];
     for (const libc of ["2.27", "2.28", "2.31", "2.36", "2.41", "2.100", "3.0"]) {
       assertEquals((await world.live(args, { env: { FAKE_LIBC: `glibc ${libc}` } })).code, 0, libc);
@@ -43,7 +43,7 @@ Deno.test("install.sh accepts every glibc from 2.27", () =>
   }));
 
 Deno.test("install.sh accepts every systemd from 245, and uninstalls under any", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = [...firstInstall(world, await world.release("1.0.0")), "--dry-run"];
     for (const version of ["245", "247", "257.5", "258~rc1"]) {
       assertEquals((await world.live(args, { env: { FAKE_SYSTEMD: version } })).code, 0, version);
@@ -52,7 +52,7 @@ Deno.test("install.sh accepts every systemd from 245, and uninstalls under any",
   }));
 
 Deno.test("install.sh refuses a release that is not what its sums say, or not what it calls itself", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = firstInstall(world, release);
     const program = join(release, "bin/x86_64/fleet-updater");
@@ -78,7 +78,7 @@ Deno.test("install.sh refuses a release that is not what its sums say, or not wh
   }));
 
 Deno.test("install.sh names what is wrong with its command line, and ends with 64", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const wrong = (args: string[], message: RegExp) =>
       assertRefused(world, ["--from", release, ...args], message, { code: 64 });
@@ -120,7 +120,7 @@ Deno.test("install.sh names what is wrong with its command line, and ends with 6
   }));
 
 Deno.test("install.sh takes a device id of 63 characters", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     for (const id of ["a", "a".repeat(62), "a".repeat(63)]) {
       const args = ["--from", release, "--device-id", id, "--nats-server", "tls://a", "--dry-run"];
@@ -129,7 +129,7 @@ Deno.test("install.sh takes a device id of 63 characters", () =>
   }));
 
 Deno.test("install.sh refuses to change the selected binary in place", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = firstInstall(world, release);
     assertEquals((await world.live(args)).code, 0);
@@ -140,7 +140,7 @@ Deno.test("install.sh refuses to change the selected binary in place", () =>
   }));
 
 Deno.test("install.sh does not run twice at once", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await world.release("1.0.0"));
     const lock = await Deno.open(world.device("/run/harmony-fleet-setup.lock"), { create: true, write: true });
     await lock.lock(true);

@@ -1,29 +1,29 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { firstInstall, type InstallRun, InstallWorld } from "./install_world.ts";
+import { firstInstall, type InstallRun, InstallSandbox } from "./install_sandbox.ts";
 import { installed } from "./installed_device.ts";
 
 const CONFIG = "/etc/harmony-fleet";
 
 /** From now on, the agent becomes READY only while no file of its configuration has one of these words. */
-async function refuse(world: InstallWorld, ...words: string[]): Promise<void> {
+async function refuse(world: InstallSandbox, ...words: string[]): Promise<void> {
   const exits = `"$FAKE_STATE/exits-fleet-agent.service"`;
   const found = `grep -rqE --exclude='*.previous' --exclude='.*' '${words.join("|")}' "$FAKE_ROOT${CONFIG}"`;
   await world.tell("on-stop-fleet-agent.service", `if ${found}; then echo 75 >${exits}; else rm -f ${exits}; fi\n`);
 }
 
-async function setPassword(world: InstallWorld, password: string, ...options: string[]): Promise<InstallRun> {
+async function setPassword(world: InstallSandbox, password: string, ...options: string[]): Promise<InstallRun> {
   await Deno.writeTextFile(world.path("password"), password);
   return await world.live([...firstInstall(world, world.path("release-1.0.0")), ...options]);
 }
 
 /** The password in use, then the previous one if it is kept. */
-async function passwords(world: InstallWorld): Promise<string[]> {
+async function passwords(world: InstallSandbox): Promise<string[]> {
   const files = Object.entries(await world.tree(world.device(CONFIG)));
   return files.filter(([name]) => name.includes("password")).map(([, what]) => what.slice("640 ".length).trim());
 }
 
 Deno.test("install.sh returns to the configuration that works when a password, CA, server or name is refused", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await world.write(world.path("ca"), "right");
     await world.write(world.path("other"), "wrong");
     const ca = ["--ca-file", world.path("ca")];
@@ -47,7 +47,7 @@ Deno.test("install.sh returns to the configuration that works when a password, C
   }));
 
 Deno.test("install.sh keeps the last working password through runs that cannot prove a new one", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     assertEquals((await setPassword(world, "wrong-1", "--no-start")).code, 0);
     assertEquals(await passwords(world), ["wrong-1", "secret"]);
@@ -62,7 +62,7 @@ Deno.test("install.sh keeps the last working password through runs that cannot p
   }));
 
 Deno.test("install.sh returns to a password that the agent proved after an earlier run had ended", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     assertEquals((await setPassword(world, "second", "--no-start")).code, 0);
     await world.tell("fleet-agent.service.invocation", "7");
@@ -72,7 +72,7 @@ Deno.test("install.sh returns to a password that the agent proved after an earli
   }));
 
 Deno.test("install.sh keeps the working password when it is interrupted, killed, or may not start the agent", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     const hook = "on-stop-fleet-agent.service";
     await world.tell(hook, `rm "$FAKE_STATE/${hook}"\nkill -INT 0\n`);
@@ -90,7 +90,7 @@ Deno.test("install.sh keeps the working password when it is interrupted, killed,
   }));
 
 Deno.test("install.sh restores a key when the agent is READY only thanks to a token from that key", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = [
       ...["--from", await world.release("1.0.0"), "--device-id=device-1", "--nats-server=tls://a:4222"],
       ...["--zitadel-key", world.path("key"), "--zitadel-url=https://id.example", "--zitadel-project=1"],
@@ -112,7 +112,7 @@ Deno.test("install.sh restores a key when the agent is READY only thanks to a to
   }));
 
 Deno.test("install.sh restores the units when the updater does not start with the new ones", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const before = await world.tree(world.device("/etc"));
     for (const name of ["agent", "updater"]) await world.write(`${release}/systemd/fleet-${name}.service`, "new");
@@ -123,7 +123,7 @@ Deno.test("install.sh restores the units when the updater does not start with th
   }));
 
 Deno.test("install.sh leaves no earlier device's password in an image", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = [...firstInstall(world, await world.release("1.0.0")), "--root", world.root];
     assertEquals((await world.run(args)).code, 0);
     await Deno.writeTextFile(world.path("password"), "second");

@@ -1,12 +1,12 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { actions, AGENT_LINK, installed, LIBRARY, link, UPDATER_LINK } from "./installed_device.ts";
 
 const CONFIG = "/etc/harmony-fleet";
 const SELF_TEST = '{"name":"nats","result":"failed","reason":"wrong password"}';
 
 Deno.test("install.sh takes a configuration back with which the agent to switch to fails its self-test", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const before = await world.tree(world.device(CONFIG));
     await Deno.writeTextFile(world.path("password"), "wrong");
@@ -25,7 +25,7 @@ Deno.test("install.sh takes a configuration back with which the agent to switch 
   }));
 
 Deno.test("install.sh takes a configuration back with which the updater does not start", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const before = await world.tree(world.device(CONFIG));
     await Deno.writeTextFile(world.path("updater.json"), "wrong");
@@ -45,7 +45,7 @@ Deno.test("install.sh takes a configuration back with which the updater does not
   }));
 
 Deno.test("install.sh keeps no former secret beside the one that works", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await Deno.writeTextFile(world.path("password"), "another secret");
     assertEquals((await world.live([...firstInstall(world, release), "--switch-agent"])).code, 0);
@@ -55,7 +55,7 @@ Deno.test("install.sh keeps no former secret beside the one that works", () =>
   }));
 
 Deno.test("install.sh switches the agent of a device whose updater cannot answer and has no upgrade under way", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "1");
     await world.tell("idle-code-next", "0");
@@ -64,7 +64,7 @@ Deno.test("install.sh switches the agent of a device whose updater cannot answer
   }));
 
 Deno.test("install.sh gives the self-test the agent's proxy", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const variables = 'https_proxy=http://proxy.invalid "no_proxy=a.invalid *.b.invalid"';
     await world.tell("environment", variables);
@@ -74,7 +74,7 @@ Deno.test("install.sh gives the self-test the agent's proxy", () =>
   }));
 
 Deno.test("install.sh leaves the agent to an upgrade that began during the self-test", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const target = `${LIBRARY}/fleet-agent-v2.0.0`;
     await world.tell("on-self-test", `ln -sfn ${target} "$FAKE_ROOT${AGENT_LINK}"\n`);
@@ -86,7 +86,7 @@ Deno.test("install.sh leaves the agent to an upgrade that began during the self-
   }));
 
 Deno.test("install.sh undoes no upgrade that began during the self-test, whether or not that passes", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const deno = (release: string, name: string) =>
       world.write(`${release}/runtime/x86_64/deno`, `#!/bin/sh\n# ${name}\necho deno 2.9.9\n`, 0o755);
     await deno(await world.release("1.0.0"), "old");
@@ -104,7 +104,7 @@ Deno.test("install.sh undoes no upgrade that began during the self-test, whether
   }));
 
 Deno.test("install.sh sets a device up that has no sub-ids for containers, and says so", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await world.addPodman();
     await world.tell("fail-usermod", "");
     const { code, err } = await world.live(firstInstall(world, await world.release("1.0.0")));

@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } from "@std/assert";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { actions, AGENT_LINK, installed, JOURNAL, LIBRARY, link, UPDATER_LINK } from "./installed_device.ts";
 
 Deno.test("install.sh upgrades the updater in place and leaves the agent alone", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const { code, err, out } = await world.live(["--from", release]);
     assertEquals([code, err], [0, ""]);
@@ -16,7 +16,7 @@ Deno.test("install.sh upgrades the updater in place and leaves the agent alone",
   }));
 
 Deno.test("install.sh --switch-agent selects the release's agent", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     assertEquals((await world.live(["--from", release, "--switch-agent"])).code, 0);
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.1.0`);
@@ -24,7 +24,7 @@ Deno.test("install.sh --switch-agent selects the release's agent", () =>
   }));
 
 Deno.test("install.sh selects an agent where the link leads nowhere", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await Deno.remove(world.device(`${LIBRARY}/fleet-agent-v1.0.0`));
     assertEquals((await world.live(["--from", release])).code, 0);
@@ -32,7 +32,7 @@ Deno.test("install.sh selects an agent where the link leads nowhere", () =>
   }));
 
 Deno.test("install.sh restarts the agent when its configuration has changed, and only it", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     await Deno.writeTextFile(world.path("password"), "another secret");
     assertEquals((await world.live(firstInstall(world, world.path("release-1.0.0")))).code, 0);
@@ -40,7 +40,7 @@ Deno.test("install.sh restarts the agent when its configuration has changed, and
   }));
 
 Deno.test("install.sh refuses while an upgrade is under way, and changes nothing", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "4");
     const before = await world.tree();
@@ -57,7 +57,7 @@ Deno.test("install.sh refuses while an upgrade is under way, and changes nothing
   }));
 
 Deno.test("install.sh asks again before it replaces anything: an upgrade may have begun meanwhile", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const refused = async (...args: string[]) => {
       await world.tell("idle-code", "0");
@@ -77,7 +77,7 @@ Deno.test("install.sh asks again before it replaces anything: an upgrade may hav
   }));
 
 Deno.test("install.sh leaves the agent to an upgrade that the restart of the updater has interrupted", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("on-stop-fleet-updater.service", `echo 4 >"$FAKE_STATE/idle-code"\n`);
     const { code, err } = await world.live(["--from", release, "--switch-agent"]);
@@ -91,7 +91,7 @@ Deno.test("install.sh leaves the agent to an upgrade that the restart of the upd
   }));
 
 Deno.test("install.sh goes no further when nobody can tell whether an upgrade is under way", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "75");
     const before = await world.tree();
@@ -105,7 +105,7 @@ Deno.test("install.sh goes no further when nobody can tell whether an upgrade is
   }));
 
 Deno.test("install.sh replaces the updater of a quarantined device, and touches nothing of its agent", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const [code, word] of [["3", "quarantined"], ["78", "corrupt"]] as const) {
       await world.tell("idle-code", code);
@@ -119,7 +119,7 @@ Deno.test("install.sh replaces the updater of a quarantined device, and touches 
   }));
 
 Deno.test("install.sh starts an updater that has ended during an upgrade, and replaces it only when it does not start", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "4");
     await world.tell("fleet-updater.service.active", "activating");
@@ -142,7 +142,7 @@ Deno.test("install.sh starts an updater that has ended during an upgrade, and re
   }));
 
 Deno.test("install.sh does not switch an agent back that the end of an upgrade has selected meanwhile", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const candidate = `${LIBRARY}/fleet-agent-v1.2.0`;
     await Deno.copyFile(world.device(`${LIBRARY}/fleet-agent-v1.0.0`), world.device(candidate));
@@ -167,7 +167,7 @@ Deno.test("install.sh does not switch an agent back that the end of an upgrade h
   }));
 
 Deno.test("install.sh says why the agent is not READY, and whether it goes on trying", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await world.release("1.0.0"));
     await world.tell("exits-fleet-agent.service.status", "step=nats: connecting to nats.example");
     for (
@@ -186,7 +186,7 @@ Deno.test("install.sh says why the agent is not READY, and whether it goes on tr
   }));
 
 Deno.test("install.sh --uninstall keeps configuration and data, --purge does not", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     const data = async () =>
       Object.keys(await world.tree()).filter((path) => /fleet/.test(path) && !/\.lock$/.test(path));
@@ -211,7 +211,7 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
   }));
 
 Deno.test("install.sh installs the script form with the deno that it is given", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = [...firstInstall(world, release), "--deno", Deno.execPath()];
     const { code, err, out } = await world.live([...args, "--form=script"]);

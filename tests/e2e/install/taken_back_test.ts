@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertFalse, assertMatch, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
-import { InstallWorld } from "./install_world.ts";
+import { InstallSandbox } from "./install_sandbox.ts";
 import { actions, AGENT_LINK, installed, LIBRARY, link, UPDATER_LINK } from "./installed_device.ts";
 
 /** Both services run, the programs of a version. */
-async function assertRuns(world: InstallWorld, agent: string, updater: string): Promise<void> {
+async function assertRuns(world: InstallSandbox, agent: string, updater: string): Promise<void> {
   assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v${agent}`);
   assertEquals(await link(world, UPDATER_LINK), `${LIBRARY}/fleet-updater-v${updater}`);
   assertEquals([await world.unitState("fleet-agent"), await world.unitState("fleet-updater")], ["active", "active"]);
@@ -15,17 +15,17 @@ async function assertRuns(world: InstallWorld, agent: string, updater: string): 
 }
 
 /** A deno for a release, of which some programs of the device get no further than its first line. */
-async function addDeno(world: InstallWorld, release: string, name: string, refuses = "none"): Promise<void> {
+async function addDeno(world: InstallSandbox, release: string, name: string, refuses = "none"): Promise<void> {
   const text =
     `#!/bin/sh\n# ${name}\ncase \${PROGRAM:-} in *${refuses}) echo "bad flag" >&2; exit 1 ;; esac\necho deno 2.9.9\n`;
   await world.write(join(release, "runtime/x86_64/deno"), text, 0o755);
   await world.sign(release);
 }
 
-const deno = (world: InstallWorld) => Deno.readTextFile(world.device(`${LIBRARY}/deno`));
+const deno = (world: InstallSandbox) => Deno.readTextFile(world.device(`${LIBRARY}/deno`));
 
 Deno.test("install.sh takes the previous updater back when the new one does not start, and blames no journal", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("fail-fleet-updater-v1.1.0", "");
     // A journal of another schema: the new one cannot read it, the device's own can.
@@ -43,7 +43,7 @@ Deno.test("install.sh takes the previous updater back when the new one does not 
   }));
 
 Deno.test("install.sh switches back from an agent that does not get READY, whatever it waits for", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const exitCode of ["1", "75"]) {
       await world.tell("exits-fleet-agent-v1.1.0", exitCode);
@@ -56,7 +56,7 @@ Deno.test("install.sh switches back from an agent that does not get READY, whate
   }));
 
 Deno.test("install.sh does not touch the agent for one that fails its self-test", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("self-test", '{"name":"nats","result":"failed","reason":"no answer"}');
     const { code, err } = await world.live(["--from", release, "--switch-agent"]);
@@ -69,7 +69,7 @@ Deno.test("install.sh does not touch the agent for one that fails its self-test"
   }));
 
 Deno.test("install.sh that is told to end brings back what ran before", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const [signal, code] of [["INT", 130], ["TERM", 143]] as const) {
       for (const [unit, updater] of [["fleet-updater", "1.0.0"], ["fleet-agent", "1.1.0"]] as const) {
@@ -85,7 +85,7 @@ Deno.test("install.sh that is told to end brings back what ran before", () =>
   }));
 
 Deno.test("install.sh goes on when its terminal has gone away, or whoever read what it says", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("on-stop-fleet-updater.service", "kill -HUP 0\n");
     assertEquals((await world.live(["--from", release, "--switch-agent"])).code, 0);
@@ -99,7 +99,7 @@ Deno.test("install.sh goes on when its terminal has gone away, or whoever read w
   }));
 
 Deno.test("install.sh replaces no deno on which the agent that stays does not run", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await addDeno(world, await world.release("1.0.0"), "old");
     const release = await installed(world, "--form=script");
     await addDeno(world, release, "new", "fleet-agent-v1.0.0");
@@ -114,7 +114,7 @@ Deno.test("install.sh replaces no deno on which the agent that stays does not ru
   }));
 
 Deno.test("install.sh takes the previous deno back when the agent does not get READY on the new one", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await addDeno(world, await world.release("1.0.0"), "old");
     const release = await installed(world, "--form=script");
     await addDeno(world, release, "new");
@@ -129,7 +129,7 @@ Deno.test("install.sh takes the previous deno back when the agent does not get R
   }));
 
 Deno.test("install.sh enables the agent of a device that waits for repair", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const enabled = async () => {
       const wanted = Object.keys(await world.tree()).filter((path) => path.includes("multi-user.target.wants/"));
@@ -149,7 +149,7 @@ Deno.test("install.sh enables the agent of a device that waits for repair", () =
   }));
 
 Deno.test("install.sh --uninstall that cannot go on starts again what it has stopped", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     await installed(world);
     const before = await world.tree();
     await world.tell("hangs-fleet-agent.service", "");

@@ -1,15 +1,15 @@
 import { assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { installed, LIBRARY } from "./installed_device.ts";
 
 /** Who ran which program. */
-async function runs(world: InstallWorld): Promise<ReadonlySet<string>> {
+async function runs(world: InstallSandbox): Promise<ReadonlySet<string>> {
   return new Set((await Deno.readTextFile(world.path("state", "runs"))).trim().split("\n"));
 }
 
 Deno.test("install.sh runs no agent as root: neither its own, nor one that the device was told to install", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world, "--form=script", "--deno", Deno.execPath());
     await world.live(["--from", release, "--form=script", "--deno", Deno.execPath()]);
     await world.live(["--from", release, "--switch-agent"]);
@@ -18,7 +18,7 @@ Deno.test("install.sh runs no agent as root: neither its own, nor one that the d
   }));
 
 Deno.test("install.sh runs no agent for an image, which has nobody to run it", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = [...firstInstall(world, release), "--root", world.root];
     assertEquals((await world.run(args)).code, 0);
@@ -26,7 +26,7 @@ Deno.test("install.sh runs no agent for an image, which has nobody to run it", (
   }));
 
 Deno.test("install.sh shows nothing of an agent's that root's terminal would obey", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const order = "\x1b]0;owned\x07\x9b2J\u009b2J";
     await world.tell("self-test", `{"name":"config","result":"failed","reason":"${order}"}`);
@@ -50,7 +50,7 @@ Deno.test("install.sh shows nothing of an agent's that root's terminal would obe
 
 for (const shell of ["dash", "bash"]) {
   Deno.test(`install.sh takes no release from the current folder when it comes through a pipe (${shell})`, () =>
-    InstallWorld.use(async (world) => {
+    InstallSandbox.use(async (world) => {
       const release = await world.release("1.0.0");
       const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
       await Deno.writeTextFile(join(release, "install.sh"), text);
@@ -76,7 +76,7 @@ for (const shell of ["dash", "bash"]) {
 }
 
 Deno.test("install.sh takes an address in brackets for an address, whatever files there are", () =>
-  InstallWorld.use(async (world) => {
+  InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const folder = world.path("folder");
     await world.write(join(folder, "nats:", "1:4222"), "");

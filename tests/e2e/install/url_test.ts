@@ -4,19 +4,19 @@ import { join } from "node:path";
 import { sourcePaths } from "../../../build/source_tree.ts";
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { firstInstall, InstallWorld } from "./install_world.ts";
+import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 interface Served {
-  readonly world: InstallWorld;
+  readonly world: InstallSandbox;
   readonly host: ArtifactHost;
   readonly release: string;
   /** Runs install.sh with the release's URL. */
-  install(...args: string[]): ReturnType<InstallWorld["live"]>;
+  install(...args: string[]): ReturnType<InstallSandbox["live"]>;
 }
 
 /** A release behind https, whose authority the device trusts. */
 function served(fn: (served: Served) => Promise<void>): Promise<void> {
-  return InstallWorld.use(async (world) => {
+  return InstallSandbox.use(async (world) => {
     const authority = await createTestAuthority();
     await Deno.writeTextFile(world.path("authority.pem"), authority.caCert);
     await using host = startArtifactHost({ certificate: await authority.issue() });

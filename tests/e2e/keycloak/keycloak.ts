@@ -4,7 +4,7 @@
  * @module
  */
 import { findProgram } from "../../../testing/find_program.ts";
-import { startChild } from "../../../testing/fleet/child_process.ts";
+import { startChild } from "../../../testing/child_process.ts";
 import { freePort } from "../../../testing/servers/nats/control_plane.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 

@@ -6,10 +6,10 @@ import { missingProgram } from "../../../testing/find_program.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import config from "../../../deno.json" with { type: "json" };
-import { startChild } from "../../../testing/fleet/child_process.ts";
+import { startChild } from "../../../testing/child_process.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { FleetOperator } from "../../../testing/fleet/fleet_operator.ts";
-import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { Workspace } from "./workspace.ts";
 

@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../../contracts/agent_upgrade.ts";
-import type { AgentBuild } from "../../../testing/fleet/agent_builds.ts";
+import type { AgentBuild } from "../../../testing/builds/agent_builds.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 
 interface BadRelease {

@@ -4,9 +4,9 @@ import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../../contracts/device.ts";
 import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startTokenService } from "../../../testing/servers/artifacts/token_service.ts";
-import { buildAgent } from "../../../testing/fleet/agent_builds.ts";
+import { buildAgent } from "../../../testing/builds/agent_builds.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
-import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
+import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 testWith("docker-registry", "a device upgrades from a registry: by tag, then by digest", async (program) => {

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
-import { testReadOnly, withReadOnly } from "../../integration/lib/read_only_mount.ts";
+import { testReadOnly, withReadOnly } from "../../../testing/read_only_mount.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 async function heartbeat(fleet: Fleet, deviceId: string): Promise<string> {

@@ -8,7 +8,7 @@ import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
-import { OperatorWorld } from "../../integration/operator/operator_world.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -83,7 +83,10 @@ Deno.test("the operator does not send back a committed agent that root replaced,
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   const auth = { kind: "password", user: "operator", password: { value: fleet.operatorPassword } } as const;
-  const world = await OperatorWorld.open({ connect: () => openTestBus(fleet.server, { auth }), close: async () => {} });
+  const world = await InProcessFleet.open({
+    connect: () => openTestBus(fleet.server, { auth }),
+    close: async () => {},
+  });
   try {
     await world.operator();
     const broken = `${fleet.directory}/broken`;

@@ -1,11 +1,11 @@
 import { assert, assertEquals, assertFalse, assertMatch } from "@std/assert";
+import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { readinessStepOf } from "../../../contracts/readiness.ts";
-import { selfTestReport } from "../../../contracts/agent_upgrade.ts";
+import { brokerConfig, DEVICE_PASSWORD, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { attemptOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { brokerConfig, DEVICE_PASSWORD, ProcessFixture } from "./agent_process.ts";
 
 function report(output: string) {
   const line = output.split("\n").find((text) => text.startsWith('{"schema"')) ?? "";
@@ -13,7 +13,7 @@ function report(output: string) {
 }
 
 Deno.test("agent process: READY by the main process, device info and heartbeats, drained by SIGTERM with 0", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     const ready = agent.said.find((said) => said.ready === true);
     assertEquals(ready?.mainPid, agent.pid);
@@ -31,7 +31,7 @@ Deno.test("agent process: READY by the main process, device info and heartbeats,
   }));
 
 Deno.test("agent process: exit 75 after the window when NATS is not there, STATUS names the step", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
     await fixture.nats.kill9();
     const agent = fixture.start();
@@ -42,7 +42,7 @@ Deno.test("agent process: exit 75 after the window when NATS is not there, STATU
   }));
 
 Deno.test("agent process: exit 75 after the window when the login is refused", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
     await Deno.writeTextFile(`${fixture.root}/etc/harmony-fleet/password`, "wrong\n", { mode: 0o600 });
     const agent = fixture.start();
@@ -54,7 +54,7 @@ Deno.test("agent process: exit 75 after the window when the login is refused", (
   }));
 
 Deno.test("agent process: a second agent by hand ends with one line; the first continues", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const first = await fixture.startReady();
     const polls = fixture.updater.script.polls;
     const second = fixture.start();
@@ -66,7 +66,7 @@ Deno.test("agent process: a second agent by hand ends with one line; the first c
   }));
 
 Deno.test("agent process: every error of the configuration is named, exit 78", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.configure({ nats: { servers: [], port: 1 }, bounds: { heartbeatIntervalMs: 0 } });
     const agent = fixture.start();
     assertEquals(await agent.end(), 78);
@@ -77,7 +77,7 @@ Deno.test("agent process: every error of the configuration is named, exit 78", (
   }));
 
 Deno.test("agent process: a secret that everybody can read is refused in one line, exit 75", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const path = `${fixture.root}/etc/harmony-fleet/password`;
     await Deno.chmod(path, 0o644);
     const agent = fixture.start();
@@ -87,7 +87,7 @@ Deno.test("agent process: a secret that everybody can read is refused in one lin
   }));
 
 Deno.test("agent process: a secret that is not there yet is waited for by the next start, exit 75", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const path = `${fixture.root}/etc/harmony-fleet/password`;
     await Deno.rename(path, `${path}.late`);
     const early = fixture.start();
@@ -99,7 +99,7 @@ Deno.test("agent process: a secret that is not there yet is waited for by the ne
   }));
 
 Deno.test("agent process: the drain of a switch publishes stopping, and the successor adds the drain time", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
     await waitUntil("the attempt", () => fixture.updater.script.phase === "preparing", 30_000);
@@ -120,7 +120,7 @@ Deno.test("agent process: the drain of a switch publishes stopping, and the succ
   }));
 
 Deno.test("agent process: NATS killed after READY and back: the agent never ends, and publishes what happened", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
     await waitUntil("the attempt", () => fixture.updater.script.phase === "preparing", 30_000);
@@ -145,7 +145,7 @@ Deno.test("agent process: NATS killed after READY and back: the agent never ends
   }));
 
 Deno.test("agent process: a login refused after READY is waited out", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.nats.restart({ config: brokerConfig("another password") });
     await waitUntil("the refusal", () => agent.output.includes("NATS refused the login"), 30_000);
@@ -161,7 +161,7 @@ Deno.test("agent process: a login refused after READY is waited out", () =>
   }));
 
 Deno.test("agent process: drained with NATS frozen, below the bound", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     fixture.updater.script.place(attemptOf(1), "activating");
     await fixture.nats.pause();
@@ -175,7 +175,7 @@ Deno.test("agent process: drained with NATS frozen, below the bound", () =>
   }));
 
 Deno.test("agent process: the updater restarts under an agent; requests are asked again and nothing runs twice", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.updater.stop();
     await fixture.intend(attemptOf(1));
@@ -194,7 +194,7 @@ Deno.test("agent process: the updater restarts under an agent; requests are aske
   }));
 
 Deno.test("agent process: SIGKILL in the middle of a request; the successor asks nothing twice", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
     await waitUntil("the attempt", () => fixture.updater.script.phase === "preparing", 30_000);
@@ -208,7 +208,7 @@ Deno.test("agent process: SIGKILL in the middle of a request; the successor asks
   }));
 
 Deno.test("agent process: replayed, replaced and busy intents each run at most once, the newest wins, none is lost", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     const { script } = fixture.updater;
     await fixture.intend(attemptOf(1));
@@ -232,7 +232,7 @@ Deno.test("agent process: replayed, replaced and busy intents each run at most o
   }));
 
 Deno.test("agent process: desired state emptied, recreated and written again: nothing is removed without its proof", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const desire = async (generation: number, ...digits: number[]) => {
       for (const deploymentId of digits.map(uuidOf)) {
         const entry = { schema: 1, deploymentId, name: "web", generation: 1 };
@@ -267,7 +267,7 @@ Deno.test("agent process: desired state emptied, recreated and written again: no
   }));
 
 Deno.test("agent process: self-test passes beside a live agent, and publishes nothing", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await waitUntil("step ready", async () => (await fixture.info())?.step === "ready");
     const info = await fixture.info();
@@ -284,7 +284,7 @@ Deno.test("agent process: self-test passes beside a live agent, and publishes no
   }));
 
 Deno.test("agent process: self-test distinguishes environment failures from its own", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.updater.stop();
     await fixture.operator.deleteBucket(BUCKETS.desiredState);
     const test = fixture.start("--self-test");
@@ -303,7 +303,7 @@ Deno.test("agent process: self-test distinguishes environment failures from its 
   }));
 
 Deno.test("agent process: self-test reports a missing or unreadable file as an environment failure", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const config = async () => {
       const test = fixture.start("--self-test");
       assertEquals(await test.end(), 1);
@@ -322,7 +322,7 @@ Deno.test("agent process: self-test reports a missing or unreadable file as an e
   }));
 
 Deno.test("agent process: self-test with NATS down fails after the window, as environment", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 500 } });
     await fixture.nats.kill9();
     const test = fixture.start("--self-test");

@@ -5,10 +5,10 @@ import { readinessStepOf } from "../../../contracts/readiness.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { brokerConfig, ProcessFixture } from "./agent_process.ts";
+import { brokerConfig, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 
 Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const [authority, stranger] = await Promise.all([createTestAuthority(), createTestAuthority("a stranger")]);
     const { cert, key } = await authority.issue();
     const directory = `${fixture.root}/etc/harmony-fleet`;
@@ -30,7 +30,7 @@ Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =
   }));
 
 Deno.test("agent process: NATS that comes back within the window is no failure", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.nats.kill9();
     const agent = fixture.start();
     await waitUntil("a wait", () => agent.statuses.some((status) => /^\[network\] .* s more$/.test(status)), 30_000);
@@ -40,7 +40,7 @@ Deno.test("agent process: NATS that comes back within the window is no failure",
   }));
 
 Deno.test("agent process: feeds the watchdog, counts its starts, and ends for SIGINT as well", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     fixture.environment = { WATCHDOG_USEC: "200000", FLEET_AGENT_STARTS: "3" };
     const agent = await fixture.startReady();
     const fed = () => agent.said.filter(({ watchdog }) => watchdog === true).length;
@@ -51,7 +51,7 @@ Deno.test("agent process: feeds the watchdog, counts its starts, and ends for SI
   }));
 
 Deno.test("agent process: SIGTERM at any moment of the start ends it soon, with 0 once it listens", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     await fixture.updater.stop();
     const waiting = fixture.start();
     await waitUntil(

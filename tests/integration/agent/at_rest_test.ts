@@ -3,10 +3,10 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { streamName } from "../../../contracts/subjects.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { ProcessFixture } from "./agent_process.ts";
+import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 
 Deno.test("agent process: at rest it holds no consumer and sends only heartbeats", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const { operator } = fixture;
     await fixture.configure({ bounds: { natsWatchHeartbeatMs: 30_000 } });
     await fixture.startReady();
@@ -26,7 +26,7 @@ Deno.test("agent process: at rest it holds no consumer and sends only heartbeats
   }));
 
 Deno.test("agent process: the consumer limit delays startup and fails no self-test", () =>
-  ProcessFixture.use(async (fixture) => {
+  ProcessDevice.use(async (fixture) => {
     const { consumers, streams } = await fixture.operator.manager();
     const stream = streamName(BUCKETS.desiredState);
     const { config } = await streams.info(stream);

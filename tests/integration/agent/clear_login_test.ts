@@ -1,10 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { CLEAR_LOGIN } from "../../../lib/bus/clear_login.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture } from "./agent_fixture.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 Deno.test("agent: an unencrypted login is reported in heartbeats while it lasts, and logged on each connection", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const life = fixture.start();
     const { bus } = await fixture.ready(life);
     const broker = life.bus();

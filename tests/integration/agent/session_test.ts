@@ -9,9 +9,9 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { attemptOf, bytesOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture } from "./agent_fixture.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
-async function whileReady(fixture: AgentFixture, ports: Partial<AgentPorts>, test: () => Promise<unknown>) {
+async function whileReady(fixture: InProcessDevice, ports: Partial<AgentPorts>, test: () => Promise<unknown>) {
   const life = fixture.start(ports);
   try {
     await fixture.ready(life);
@@ -22,7 +22,7 @@ async function whileReady(fixture: AgentFixture, ports: Partial<AgentPorts>, tes
 }
 
 Deno.test("a deferred agent upgrade takes precedence over a system upgrade in heartbeats", () =>
-  AgentFixture.use((fixture) =>
+  InProcessDevice.use((fixture) =>
     whileReady(fixture, {}, async () => {
       const deferred = (id: string) => waitUntil(id, async () => (await fixture.beat())?.deferred?.attemptId === id);
       const intents = await fixture.operator.bucket(BUCKETS.upgradeIntent);
@@ -38,7 +38,7 @@ Deno.test("a deferred agent upgrade takes precedence over a system upgrade in he
   ));
 
 Deno.test("a system upgrade whose status cannot be written does not hold up an agent upgrade", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.broker.deleteBucket(BUCKETS.systemUpgradeStatus);
     fixture.updater.script = ["activating", "committed"];
     await fixture.intendSystemUpgrade(runUid(2));
@@ -49,7 +49,7 @@ Deno.test("a system upgrade whose status cannot be written does not hold up an a
   }));
 
 Deno.test("device info has the SHA-256 of the binary that the agent link points to", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const { paths } = fixture.config;
     await Deno.writeTextFile(binaryPath(paths, "1.0.0"), "abc");
     await Deno.mkdir(dirname(paths.agentLink), { recursive: true });
@@ -61,7 +61,7 @@ Deno.test("device info has the SHA-256 of the binary that the agent link points 
   }));
 
 Deno.test("heartbeats report a read-only disk", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const openExisting = () => Promise.reject(errnoError("EROFS", "open the lock"));
     const fileSystem = new Proxy(osFileSystem, {
       get: (real, name) => name === "openExisting" ? openExisting : Reflect.get(real, name).bind(real),

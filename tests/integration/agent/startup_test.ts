@@ -12,7 +12,7 @@ import { exitCodeOf } from "../../../lib/program.ts";
 import { attemptOf, bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture, type AgentLife } from "./agent_fixture.ts";
+import { type AgentLife, InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 /** The steps that STATUS named, each once, in order. */
 function steps({ notifier }: AgentLife): ReadinessStep[] {
@@ -29,7 +29,7 @@ async function failure(life: AgentLife): Promise<{ step: string; exitCode: numbe
 }
 
 Deno.test("an agent runs its startup steps in order, then sends READY with its PID", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const life = fixture.start();
     const session = await fixture.ready(life);
     const taken = steps(life);
@@ -54,7 +54,7 @@ Deno.test("an agent runs its startup steps in order, then sends READY with its P
   }));
 
 Deno.test("every device info of a start says what the updater can do", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const capabilities: unknown[] = [];
     fixture.broker.stream(BUCKETS.deviceInfo)?.listen({
       onEntry: ({ value }) => capabilities.push(JSON.parse(new TextDecoder().decode(value)).updater?.capabilities),
@@ -68,7 +68,7 @@ Deno.test("every device info of a start says what the updater can do", () =>
   }));
 
 Deno.test("an agent that is not the activation's target never gets READY; in every other phase it does", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "activating");
     const life = fixture.start();
     const { step, exitCode, message } = await failure(life);
@@ -84,7 +84,7 @@ Deno.test("an agent that is not the activation's target never gets READY; in eve
   }));
 
 Deno.test("an agent publishes an active transaction before READY, with its predecessor's drain time", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "activating");
     fixture.facts = { ...fixture.facts, version: "2.0.0" };
     const drain = { schema: 1, attemptId: uuidOf(1), drainMs: 77, at: STARTED_AT };
@@ -109,7 +109,7 @@ Deno.test("an agent publishes an active transaction before READY, with its prede
   }));
 
 Deno.test("an agent without its updater waits, is visible, and becomes READY when it comes", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updaterAway = true;
     const startedMs = performance.now();
     // Neither device info nor heartbeat waits for the next interval.
@@ -136,7 +136,7 @@ Deno.test("an agent without its updater waits, is visible, and becomes READY whe
   }));
 
 Deno.test("an agent that cannot read its updater's answer waits as well", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updater.answerStatusWith = { protocol: 1, ok: true, state: 1 };
     const life = fixture.start();
     await waitUntil("blocked", async () => (await fixture.info())?.blocked?.includes("state: must be an object"));
@@ -147,7 +147,7 @@ Deno.test("an agent that cannot read its updater's answer waits as well", () =>
 
 for (const step of ["dns", "network", "tls", "nats"] as const) {
   Deno.test(`an agent that fails at ${step} for the whole window exits 75 and says so`, () =>
-    AgentFixture.use(async (fixture) => {
+    InProcessDevice.use(async (fixture) => {
       fixture.connectError = new BusConnectError(step, `Cannot connect to NATS: ${step} is not there`);
       const life = fixture.start();
       const said = await failure(life);
@@ -157,7 +157,7 @@ for (const step of ["dns", "network", "tls", "nats"] as const) {
 }
 
 Deno.test("an agent whose clock was never set names the clock when NATS fails, and becomes READY without it", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const clock = { ...systemClock, nowMs: () => CLOCK_EARLIEST_MS - 1 };
     fixture.connectError = new BusConnectError("tls", "Cannot connect to NATS: the certificate is not valid yet");
     const { step, exitCode, message } = await failure(fixture.start({ clock }));
@@ -170,7 +170,7 @@ Deno.test("an agent whose clock was never set names the clock when NATS fails, a
   }));
 
 Deno.test("an agent waits for buckets within its window, and exits 75 after it", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.broker.deleteBucket(BUCKETS.desiredState);
     const { step, exitCode } = await failure(fixture.start());
     assertEquals([step, exitCode], ["buckets", 75]);
@@ -182,7 +182,7 @@ Deno.test("an agent waits for buckets within its window, and exits 75 after it",
   }));
 
 Deno.test("an agent takes a complete snapshot before READY, however often it must try", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const bucket = await fixture.operator.bucket(BUCKETS.desiredState);
     const entry = { schema: 1, deploymentId: uuidOf(1), name: "web", generation: 1 };
     await bucket.put(`${DEVICE_ID}.${uuidOf(1)}`, bytesOf(entry));
@@ -204,7 +204,7 @@ Deno.test("an agent takes a complete snapshot before READY, however often it mus
   }));
 
 Deno.test("an agent whose NATS goes silent before READY exits 75 at the step that met it", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const life = fixture.start({
       connect: () => {
         const bus = fixture.broker.connect();
@@ -221,7 +221,7 @@ Deno.test("an agent whose NATS goes silent before READY exits 75 at the step tha
   }));
 
 Deno.test("a second agent ends with one clear line and touches nothing", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const lock = await acquireLock(fixture.config.paths.agentLock);
     const life = fixture.start();
     const { step, exitCode, message } = await failure(life);
@@ -235,7 +235,7 @@ Deno.test("a second agent ends with one clear line and touches nothing", () =>
   }));
 
 Deno.test("an agent that is stopped before READY ends at once, at whatever step, and gives its lock back", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "activating");
     fixture.updaterAway = true;
     const atUpdater = fixture.start();
@@ -255,7 +255,7 @@ Deno.test("an agent that is stopped before READY ends at once, at whatever step,
   }));
 
 Deno.test("an agent ends by a defect in one of its loops", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     let polls = 0;
     const life = fixture.start({
       client: {
@@ -269,7 +269,7 @@ Deno.test("an agent ends by a defect in one of its loops", () =>
   }));
 
 Deno.test("an agent whose NATS client closes permanently drains and exits, to be restarted", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const life = fixture.start();
     const session = await fixture.ready(life);
     life.bus()?.emit({ kind: "closed" });
@@ -279,7 +279,7 @@ Deno.test("an agent whose NATS client closes permanently drains and exits, to be
   }));
 
 Deno.test("an agent brings its documents back when the broker comes back without them", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "failed");
     const life = fixture.start();
     await fixture.ready(life);
@@ -295,7 +295,7 @@ Deno.test("an agent brings its documents back when the broker comes back without
   }));
 
 Deno.test("an idle agent logs nothing and writes nothing durable", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const life = fixture.start();
     await fixture.ready(life);
     await waitUntil("quiet", async () => ((await fixture.beat())?.sequence ?? 0) > 3);

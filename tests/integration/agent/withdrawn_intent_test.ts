@@ -6,12 +6,12 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { attemptOf, bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";
 import { runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
-import { ScriptedUpdater } from "../../../testing/fleet/scripted_updater.ts";
+import { ScriptedUpdater } from "../../../testing/scripted/scripted_updater.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture } from "./agent_fixture.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 /** The reconnect races with the deletion event, so a single round may miss the bug. */
 const ROUNDS = 5;
@@ -58,7 +58,7 @@ const as = (user: string, password: string) => ({ kind: "password", user, passwo
 
 for (const [name, kindOf] of Object.entries(KINDS)) {
   Deno.test(`${name} that was withdrawn while the device had no connection does not begin when it is back`, () =>
-    AgentFixture.use(async (fixture) => {
+    InProcessDevice.use(async (fixture) => {
       const { attempt, bucket, key, updater } = kindOf();
       const server = await startNatsServer({ config: usersConfig([DEVICE_ID]) });
       const operator = await openTestBus(server, { auth: as("operator", "operator") });

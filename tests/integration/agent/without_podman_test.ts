@@ -8,11 +8,11 @@ import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
-import { TaskWorld } from "../operator/task_world.ts";
-import { AgentFixture } from "./agent_fixture.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
-function withoutPodman(fixture: AgentFixture, natsRetryWindowMs = 60_000) {
+function withoutPodman(fixture: InProcessDevice, natsRetryWindowMs = 60_000) {
   fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, natsRetryWindowMs } };
   const engine = new FakeEngine();
   engine.away = true;
@@ -23,12 +23,12 @@ function clientOf(ledger: FakeLedger) {
   return updaterClient((document) => Promise.resolve(ledger.answer(document)));
 }
 
-function deferred(fixture: AgentFixture, reason: string): Promise<unknown> {
+function deferred(fixture: InProcessDevice, reason: string): Promise<unknown> {
   return waitUntil(reason, async () => (await fixture.beat())?.deferred?.reason === reason);
 }
 
 Deno.test("an agent that waits for Podman takes a system upgrade, and confirms it only once it is READY", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
     const engine = withoutPodman(fixture);
     await fixture.intendSystemUpgrade(runUid(1));
@@ -54,12 +54,12 @@ Deno.test("an agent that waits for Podman takes a system upgrade, and confirms i
   }));
 
 Deno.test("a run targets a canary that waits for Podman, and reaches the other devices once that agent is READY", () =>
-  AgentFixture.use(async (fixture) => {
-    const world = await OperatorWorld.open({
+  InProcessDevice.use(async (fixture) => {
+    const world = await InProcessFleet.open({
       connect: () => Promise.resolve(fixture.broker.connect()),
       close: async () => {},
     });
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     const ledger = new FakeLedger(Date.now);
     const engine = withoutPodman(fixture);
     const life = fixture.start({ engine, client: clientOf(ledger) });
@@ -83,7 +83,7 @@ Deno.test("a run targets a canary that waits for Podman, and reaches the other d
   }));
 
 Deno.test("an agent that gives up on Podman during a system upgrade leaves the rest to the next one", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
     const ports = { engine: withoutPodman(fixture, 200), client: clientOf(ledger) };
     const gaveUp = async () => {
@@ -99,7 +99,7 @@ Deno.test("an agent that gives up on Podman during a system upgrade leaves the r
   }));
 
 Deno.test("an agent that waits for Podman defers a system upgrade during an agent upgrade or a hold", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
     ledger.agentBusy = true;
     await fixture.intendSystemUpgrade(runUid(1));
@@ -117,7 +117,7 @@ Deno.test("an agent that waits for Podman defers a system upgrade during an agen
   }));
 
 Deno.test("an agent that waits for Podman defers its own upgrade until it is READY", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const engine = withoutPodman(fixture);
     fixture.updater.script = ["activating", "committed"];
     await (await fixture.operator.bucket(BUCKETS.upgradeIntent)).put(DEVICE_ID, bytesOf(attemptOf(1)));

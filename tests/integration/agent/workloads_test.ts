@@ -3,22 +3,22 @@ import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "
 import { StartupError } from "../../../agent/startup/readiness.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
 import { uuidOf } from "../../../testing/samples/agent_samples.ts";
-import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
-import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument, IMAGE } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture } from "./agent_fixture.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 interface Setting {
-  readonly fixture: AgentFixture;
+  readonly fixture: InProcessDevice;
   readonly engine: FakeEngine;
   readonly desired: DesiredStateWriter;
 }
 
 function workloadTest(name: string, test: (setting: Setting) => Promise<void>): void {
   Deno.test(`an agent with workloads: ${name}`, () =>
-    AgentFixture.use(async (fixture) => {
+    InProcessDevice.use(async (fixture) => {
       const engine = new FakeEngine();
       engine.images.add(IMAGE);
       await test({ fixture, engine, desired: new DesiredStateWriter(fixture.operator) });

@@ -6,7 +6,7 @@ import { startArtifactHost } from "../../../testing/servers/https/artifact_host.
 import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { DELTA_BYTES, file, PARTIAL, publish, sequence, status, test, upgrade } from "./delta_world.ts";
+import { DELTA_BYTES, file, PARTIAL, publish, sequence, status, test, upgrade } from "./delta_downloads.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import { startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 

@@ -8,9 +8,9 @@ import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../../testing/
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
-import { withArtifactWorld } from "./artifact_world.ts";
-import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_world.ts";
-import { programBytes, withRegistry } from "./registry_world.ts";
+import { withArtifactWorld } from "./installing_device.ts";
+import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_downloads.ts";
+import { programBytes, withRegistry } from "./running_registry.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";

@@ -9,7 +9,7 @@ import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
-import { artifactBytes, type ArtifactWorld, forget, install, withArtifactWorld } from "./artifact_world.ts";
+import { artifactBytes, type ArtifactWorld, forget, install, withArtifactWorld } from "./installing_device.ts";
 import { type FaultProxy, startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import { manifestOver, startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 

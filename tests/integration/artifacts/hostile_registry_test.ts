@@ -10,8 +10,8 @@ import {
   install,
   type InstallOutcome,
   withArtifactWorld,
-} from "./artifact_world.ts";
-import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_world.ts";
+} from "./installing_device.ts";
+import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
 import {
   indexOver,
   manifestOver,

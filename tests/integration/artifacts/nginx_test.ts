@@ -9,7 +9,7 @@ import {
   install,
   type InstallOptions,
   withArtifactWorld,
-} from "./artifact_world.ts";
+} from "./installing_device.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
 import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";

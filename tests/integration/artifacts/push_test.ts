@@ -4,8 +4,8 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES, PUSH_PIECE_MAX_BYTES, PUSH_STARTS_MAX } from "../../../contracts/limits.ts";
 import { AGENT_ARTIFACT_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
-import { withArtifactWorld } from "./artifact_world.ts";
-import { type FleetctlRun, programBytes, runArtifactCommand } from "./registry_world.ts";
+import { withArtifactWorld } from "./installing_device.ts";
+import { type FleetctlRun, programBytes, runArtifactCommand } from "./running_registry.ts";
 import { UploadRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const BYTES = programBytes(PUSH_PIECE_BYTES + 10, "x86_64");

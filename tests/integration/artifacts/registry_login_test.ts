@@ -4,8 +4,8 @@ import { FETCH_RESUMES_MAX, OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
 import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
-import { type ArtifactWorld, type InstallOutcome, withArtifactWorld } from "./artifact_world.ts";
-import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_world.ts";
+import { type ArtifactWorld, type InstallOutcome, withArtifactWorld } from "./installing_device.ts";
+import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import {
   manifestOver,

@@ -2,8 +2,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES } from "../../../contracts/limits.ts";
-import { forget, install } from "./artifact_world.ts";
-import { programBytes, type RegistryWorld, withRegistry } from "./registry_world.ts";
+import { forget, install } from "./installing_device.ts";
+import { programBytes, type RegistryWorld, withRegistry } from "./running_registry.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 
 const ARCH = Deno.build.arch;

@@ -9,8 +9,8 @@ import {
   NatsCluster,
   RECOVERY_TIMEOUT_MS,
 } from "../../../testing/servers/nats/nats_cluster.ts";
-import { AgentFixture } from "../agent/agent_fixture.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 const BOUNDS = { requestTimeoutMs: 1_000, watchHeartbeatMs: 500 };
 
@@ -19,7 +19,7 @@ function startAgent(cluster: NatsCluster, node: ClusterNode) {
   const engine = new FakeEngine();
   engine.images.add(IMAGE);
   const stopping = Promise.withResolvers<void>();
-  const running = AgentFixture.use(async (fixture) => {
+  const running = InProcessDevice.use(async (fixture) => {
     const bounds = { ...fixture.config.bounds, natsRetryWindowMs: RECOVERY_TIMEOUT_MS, heartbeatIntervalMs: 500 };
     fixture.config = { ...fixture.config, deviceId: node.name, bounds };
     const life = fixture.start({ engine, connect: () => cluster.connect(node, node.name, BOUNDS) });
@@ -42,7 +42,7 @@ export async function fleetSteps(t: Deno.TestContext): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const connect = () => cluster.connect(undefined, "operator", BOUNDS);
   const broker = { replicas: 3, connect, close: () => Promise.resolve() };
-  const world = stack.adopt(await eventually("the store", () => OperatorWorld.open(broker)), (world) => world.close());
+  const world = stack.adopt(await eventually("the store", () => InProcessFleet.open(broker)), (world) => world.close());
   const bounds = { heartbeatIntervalMs: 500, staleAfterMs: RECOVERY_TIMEOUT_MS, lostAfterMs: 2 * RECOVERY_TIMEOUT_MS };
   await eventually("the operator", () => world.operator({ bounds }));
   const engines = cluster.nodes.map((node) => stack.use(startAgent(cluster, node)).engine);

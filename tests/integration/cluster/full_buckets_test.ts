@@ -9,7 +9,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
-import { bytes, text } from "../../conformance/bus_world.ts";
+import { bytes, text } from "../../../testing/conformance/bus_subject.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
 import {
   eventually,
@@ -17,7 +17,7 @@ import {
   RECOVERY_TIMEOUT_MS,
   testWithCluster,
 } from "../../../testing/servers/nats/nats_cluster.ts";
-import { TEST_BOUNDS } from "../operator/operator_world.ts";
+import { TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
 
 const SPECS = BUCKET_SPECS.map((spec) => ({ ...spec, baseBytes: 16_000, bytesPerDevice: 1_000 }));
 const PATIENT = { leaderWaitMs: RECOVERY_TIMEOUT_MS, requestTimeoutMs: 30_000, watchHeartbeatMs: 5_000 };

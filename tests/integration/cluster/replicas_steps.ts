@@ -6,7 +6,7 @@ import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { BucketGroupSource, deviceMatchesStore } from "../../../operator/cache/group_source.ts";
-import { WatchTaker } from "../../conformance/bus_world.ts";
+import { WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../../testing/servers/nats/nats_cluster.ts";
 

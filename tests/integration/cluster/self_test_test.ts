@@ -3,10 +3,10 @@ import { selfTestRun } from "../../../agent/startup/self_test_run.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import { AgentFixture } from "../agent/agent_fixture.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 /** Runs a self-test whose snapshots fail while `nextError` returns an error. */
-async function snapshotCheck(fixture: AgentFixture, natsRetryWindowMs: number, nextError: () => Error | undefined) {
+async function snapshotCheck(fixture: InProcessDevice, natsRetryWindowMs: number, nextError: () => Error | undefined) {
   const { broker, config, facts, updater } = fixture;
   const bus = broker.connect();
   const bind = bus.bucket.bind(bus);
@@ -31,7 +31,7 @@ async function snapshotCheck(fixture: AgentFixture, natsRetryWindowMs: number, n
 }
 
 Deno.test("a self-test outlasts an election, and fails if the cluster does not recover", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const leaderless = busError("E_BUS_NO_LEADER", "Cannot read: no leader");
     const errors = [busError("E_BUS_TIMEOUT", "Cannot read: no answer"), leaderless];
     assertEquals((await snapshotCheck(fixture, 60_000, () => errors.shift()))?.result, "ok");
@@ -40,7 +40,7 @@ Deno.test("a self-test outlasts an election, and fails if the cluster does not r
   }));
 
 Deno.test("a self-test repeats a snapshot during which the server dropped the connection", () =>
-  AgentFixture.use(async (fixture) => {
+  InProcessDevice.use(async (fixture) => {
     const errors = [busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read"), busError("E_BUS_UNREACHABLE", "Cannot read")];
     assertEquals((await snapshotCheck(fixture, 60_000, () => errors.shift()))?.result, "ok");
   }));

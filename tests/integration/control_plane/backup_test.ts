@@ -8,15 +8,15 @@ import { createLogger } from "../../../lib/log.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
-import { bytes } from "../../conformance/bus_world.ts";
+import { bytes } from "../../../testing/conformance/bus_subject.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
-import { teamPage } from "../../../testing/fleet/team_page.ts";
+import { teamPage } from "../../../testing/fleetctl/team_page.ts";
 import { type ControlPlane, freePort, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventually, startClusterServer, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
-import { asAdmin, fails, succeeds, tempFolder } from "./run_command.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { asAdmin, fails, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 const ON_DISK = BUCKET_SPECS.filter(({ storage }) => storage === "file").map(({ name }) => name);
 
@@ -132,7 +132,7 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   await using plane = await startControlPlane();
   await using spare = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await OperatorWorld.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
   stack.defer(() => world.close());
   await using reconnecting = await startOperator(plane);
   const device = world.device("d1");

@@ -4,7 +4,7 @@ import { addManagementApi, type ZitadelUser } from "../../../testing/servers/ide
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
+import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 const enroll = ({ dir }: { readonly dir: string }, id: string, out = id) =>
   `device enroll ${id} --dir ${dir} --out ${dir}/out/${out}`;

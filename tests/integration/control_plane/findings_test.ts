@@ -15,17 +15,17 @@ import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { runOperator } from "../../../operator/run_operator.ts";
 import { diskCheck } from "../../../operator/control_plane/checks.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
-import { teamPage } from "../../../testing/fleet/team_page.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { teamPage } from "../../../testing/fleetctl/team_page.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
-import { testReadOnly } from "../lib/read_only_mount.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
-import { asAdmin, fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
+import { testReadOnly } from "../../../testing/read_only_mount.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { asAdmin, fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 function start(config: OperatorConfig, connect: Parameters<typeof runOperator>[0]["connect"]): AsyncDisposable {
   const stop = new AbortController();
@@ -83,7 +83,7 @@ Deno.test("status reports an operator with another group source for as long as i
 Deno.test("a lost deployment is urgent and fails an export, until it is imported", async () => {
   await using plane = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await OperatorWorld.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
   stack.defer(() => world.close());
   const [admin, file] = [asAdmin(plane), `${plane.dir}/fleet.json`];
   {

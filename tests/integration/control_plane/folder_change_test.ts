@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
+import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 async function newFleet() {
   const temp = await tempFolder();

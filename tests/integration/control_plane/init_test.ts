@@ -7,7 +7,7 @@ import { loadConfig } from "../../../operator/config.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fails, succeeds, tempFolder } from "./run_command.ts";
+import { fails, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 Deno.test("nats init changes only what its options or a deleted secret require", async () => {
   await using temp = await tempFolder();

@@ -3,7 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
+import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 const FLAG = "--allow-lockout";
 const ZITADEL = "--zitadel-url https://id.example --zitadel-project 1";

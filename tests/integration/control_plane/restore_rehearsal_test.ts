@@ -4,9 +4,9 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM, streamName } from "../../../contracts/subjects.ts";
 import { AdminBus } from "../../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { bytes } from "../../conformance/bus_world.ts";
+import { bytes } from "../../../testing/conformance/bus_subject.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "./run_command.ts";
+import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 interface Saved {
   name: string;

@@ -4,20 +4,20 @@ import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { bytesOf } from "../../../testing/samples/agent_samples.ts";
-import { MemoryFleet } from "../../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
-import { asAdmin, fleetctl, succeeds } from "./run_command.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 
 Deno.test("resume asks before it does what it previews, and no tick from before the restore runs", async () => {
   await using plane = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await OperatorWorld.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
   stack.defer(() => world.close());
   const nats = `${asAdmin(plane)} nats`;
   await world.store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });

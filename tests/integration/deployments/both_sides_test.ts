@@ -4,25 +4,25 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { WorkloadContainer } from "../../../contracts/podman_workload.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
-import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, IMAGE } from "../../../testing/samples/workload_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { AgentFixture } from "../agent/agent_fixture.ts";
-import { OperatorWorld } from "../operator/operator_world.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 interface Setting {
-  readonly fixture: AgentFixture;
-  readonly world: OperatorWorld;
+  readonly fixture: InProcessDevice;
+  readonly world: InProcessFleet;
   readonly engine: FakeEngine;
 }
 
 function test(name: string, body: (setting: Setting) => Promise<void>): void {
   Deno.test(`operator and agent: ${name}`, () =>
-    AgentFixture.use(async (fixture) => {
+    InProcessDevice.use(async (fixture) => {
       const engine = new FakeEngine();
       engine.images.add(IMAGE);
       const connect = () => Promise.resolve(fixture.broker.connect());
-      const world = await OperatorWorld.open({ connect, close: () => Promise.resolve() });
+      const world = await InProcessFleet.open({ connect, close: () => Promise.resolve() });
       try {
         await body({ fixture, world, engine });
       } finally {

@@ -18,7 +18,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
-import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetch_world.ts";
+import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
 Deno.test("fetch() yields the bytes as they are", () =>
   withWorld(async (world) => {

@@ -7,7 +7,7 @@ import { startArtifactHost } from "../../../testing/servers/https/artifact_host.
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
-import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetch_world.ts";
+import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
 Deno.test("a transfer that breaks is resumed where it broke, under no condition", () =>
   withWorld(async (world) => {

@@ -3,7 +3,7 @@ import { isFleetError } from "../../../contracts/errors.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { BYTES, CALM, MAX_BYTES, withWorld } from "./fetch_world.ts";
+import { BYTES, CALM, MAX_BYTES, withWorld } from "./fetching_device.ts";
 
 Deno.test("without a CA file the system's authorities are trusted, as they are at each fetch", () =>
   withWorld(async ({ authority, caFile, host }) => {

@@ -2,11 +2,11 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { KINDS } from "../../../fleet/kinds/registry.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleet/memory_fleet.ts";
+import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../../testing/samples/operator_samples.ts";
 import { assertGolden } from "../../../testing/assert/golden.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { fleetctlTest, type FleetctlWorld } from "./fleetctl_world.ts";
+import { type FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 
 const RELEASE = `# the release of the week
 apiVersion: fleet.nationtech.io/v1alpha1
@@ -35,7 +35,7 @@ spec: {groups: ${groups}}
 }
 
 /** Devices that are two hours old, one in each common state. */
-async function fill(world: FleetctlWorld): Promise<void> {
+async function fill(world: FleetctlOnNats): Promise<void> {
   const shiftMs = Date.now() - FLEET_NOW_MS;
   const shifted = (spanMs: number) => new Date(Date.parse(ago(spanMs)) + shiftMs).toISOString();
   const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 7_205_000 });

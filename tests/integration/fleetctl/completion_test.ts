@@ -2,7 +2,7 @@
 import { assertEquals } from "@std/assert";
 import { missingProgram } from "../../../testing/find_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { fleetctlArgs, FleetctlWorld } from "./fleetctl_world.ts";
+import { fleetctlArgs, FleetctlOnNats } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 
 const WAIT_MS = 60_000;
 
@@ -24,7 +24,7 @@ for (const [shell, { start, load }] of Object.entries(SHELLS)) {
   const name = `${shell} completes commands, names, labels and files${missing ? ` (skipped: ${missing})` : ""}`;
   Deno.test(name, { ignore: missing !== null }, async () => {
     await using cleanup = new AsyncDisposableStack();
-    const world = cleanup.adopt(await FleetctlWorld.open(), (opened) => opened.close());
+    const world = cleanup.adopt(await FleetctlOnNats.open(), (opened) => opened.close());
     const { directory } = world;
     await (await world.store()).create("Device", { name: "kiosk-7", labels: { site: "lab" }, spec: { groups: [] } });
     await world.file("release.yaml", "");

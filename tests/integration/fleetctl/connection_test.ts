@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fleetctlArgs, fleetctlTest, FleetctlWorld } from "./fleetctl_world.ts";
+import { fleetctlArgs, FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 
 fleetctlTest("connects by variables, by options and by a file", async (world) => {
   const { connection, directory } = world;
@@ -66,7 +66,7 @@ fleetctlTest("says who was refused, and never the password", async (world) => {
 });
 
 Deno.test("fleetctl: says what to do when nobody answers, soon", async () => {
-  const world = await FleetctlWorld.open({ buckets: false });
+  const world = await FleetctlOnNats.open({ buckets: false });
   try {
     const { url } = world.server;
     await world.bus.close();

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
-import { fleetctlTest } from "./fleetctl_world.ts";
+import { fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 
 fleetctlTest("records the local user, and still works for a login that may not write the history", async (world) => {
   await (await world.store()).create("AgentRelease", {

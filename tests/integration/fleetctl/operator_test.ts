@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { fleetctlTest } from "./fleetctl_world.ts";
+import { fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 import { withOperator } from "./with_operator.ts";
 import { digest } from "../../../testing/samples/operator_samples.ts";
 

@@ -3,9 +3,9 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
 import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../../testing/fleet/scripted_system.ts";
-import { testOnNats } from "../operator/nats_world.ts";
-import { TaskWorld } from "../operator/task_world.ts";
+import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../../testing/scripted/scripted_system.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** A run, how it ends, and who is then in which list. */
@@ -73,7 +73,7 @@ const ENDS: ReadonlySet<string> = new Set(["succeeded", "failed"]);
 const DONE = Promise.resolve();
 
 /** Runs a story to its end, with a list for each count. */
-async function tell(tasks: TaskWorld, { agoMs, devices, end, late = [], revoked, spec }: Story): Promise<string> {
+async function tell(tasks: FleetTasks, { agoMs, devices, end, late = [], revoked, spec }: Story): Promise<string> {
   const { world } = tasks;
   const gate = Promise.withResolvers<void>();
   for (const [id, outcome] of Object.entries(devices)) {
@@ -100,7 +100,7 @@ async function tell(tasks: TaskWorld, { agoMs, devices, end, late = [], revoked,
 
 for (const story of STORIES) {
   testOnNats(`task devices lists who is behind each count: ${story.name}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     try {
       await world.operator();
       const uid = await tell(tasks, story);

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { TaskWorld } from "../operator/task_world.ts";
-import { fleetctlTest } from "./fleetctl_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 import { withOperator } from "./with_operator.ts";
 
 const RUN = ["task", "run", "upgrade", "--group", "edge"];
@@ -11,7 +11,7 @@ fleetctlTest(
   "task: previews exactly what is then frozen, asks, runs, and lists who is behind its counts",
   async (world) => {
     await withOperator(world, async (fleet) => {
-      const tasks = new TaskWorld(fleet);
+      const tasks = new FleetTasks(fleet);
       try {
         const gate = Promise.withResolvers<void>();
         const waiting = (phase: string) =>

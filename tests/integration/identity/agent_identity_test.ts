@@ -8,13 +8,13 @@ import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { ProcessFixture } from "../agent/agent_process.ts";
+import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 
 const DAY_MS = 86_400_000;
 const TIMEOUT_MS = 60_000;
 
 Deno.test("an agent with a key file", (t) =>
-  ProcessFixture.use(async (device) => {
+  ProcessDevice.use(async (device) => {
     await using plane = await startSecuredPlane();
     const { issuer } = plane;
     const callout = await plane.startCalloutProcess();

@@ -5,8 +5,8 @@ import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { TaskWorld } from "../operator/task_world.ts";
-import { clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 
@@ -16,7 +16,7 @@ test("resources that come back with new UIDs repeat no run, and keep a pinned de
   await using fleet = await clusterFleet(server);
   const { store, world } = fleet;
   await using stack = new AsyncDisposableStack();
-  const tasks = stack.adopt(new TaskWorld(world), (tasks) => tasks.close());
+  const tasks = stack.adopt(new FleetTasks(world), (tasks) => tasks.close());
   const stop = await fleet.operator();
   await tasks.devices(["d1"]);
   await world.deployment("web");

@@ -12,7 +12,7 @@ import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.t
 import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+import { clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 

@@ -8,7 +8,7 @@ import { changed, sampleOf } from "../../../testing/samples/resource_corpus.ts";
 import { adminLogin, installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const DEPLOY = `${import.meta.dirname}/../../../deploy`;
 const RELEASE = { ...release({ name: "stable" }).spec, soakSeconds: 0 };

@@ -4,7 +4,7 @@ import { KubernetesStore } from "../../../fleet/stores/kubernetes/store.ts";
 import { adminLogin, installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { WAIT_MS } from "./cluster_fleet.ts";
+import { WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer((server) => installCrds(server, ["Device"]));
 

@@ -11,7 +11,7 @@ import { ApiServer, missingApiServer } from "../../../testing/servers/kubernetes
 import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { podmanMissing, PodmanService } from "../podman/podman_service.ts";
+import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const NAMESPACE = "harmony-fleet";
 const VERSION = "1.4.0";

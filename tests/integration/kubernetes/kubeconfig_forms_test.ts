@@ -8,7 +8,7 @@ import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubern
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fleetctlArgs, fleetctlTest } from "../fleetctl/fleetctl_world.ts";
+import { fleetctlArgs, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 
 const authority = await createTestAuthority();
 const certificate = await authority.issue();

@@ -2,16 +2,16 @@ import { cp } from "node:fs/promises";
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { definitionPath } from "../../../fleet/stores/kubernetes/objects.ts";
-import { openStore } from "../../../fleet/access/open_store.ts";
-import { EventTaker } from "../../conformance/resource_store_world.ts";
+import { EventTaker } from "../../../testing/conformance/store_subject.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { type ClusterFleet, clusterFleet, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { type ClusterFleet, clusterFleet, WAIT_MS } from "./cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 

@@ -6,9 +6,9 @@ import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
-import { tempFolder } from "../control_plane/run_command.ts";
-import { TaskWorld } from "../operator/task_world.ts";
-import { clusterFleet } from "./cluster_fleet.ts";
+import { tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { clusterFleet } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 
@@ -17,7 +17,7 @@ test("after a restore of NATS, resume previews what the cluster's resources woul
   await using temporary = await tempFolder();
   const { store, world } = fleet;
   await using stack = new AsyncDisposableStack();
-  const tasks = stack.adopt(new TaskWorld(world), (tasks) => tasks.close());
+  const tasks = stack.adopt(new FleetTasks(world), (tasks) => tasks.close());
   const stop = await fleet.operator();
   await tasks.devices(["d1"]);
   await stop();

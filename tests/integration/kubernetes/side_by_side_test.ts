@@ -5,16 +5,16 @@ import { BRAKE_FAILURES_MIN } from "../../../contracts/limits.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
-import { teamPage } from "../../../testing/fleet/team_page.ts";
-import { sampleReleaseStatus } from "../../../testing/fleet/memory_fleet.ts";
+import { teamPage } from "../../../testing/fleetctl/team_page.ts";
+import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { CAPABLE, TaskWorld } from "../operator/task_world.ts";
-import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "./cluster_fleet.ts";
+import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 
@@ -28,7 +28,7 @@ function web(tag: number) {
 }
 
 function tasksOf({ world }: ClusterFleet) {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   return Object.assign(tasks, { [Symbol.asyncDispose]: () => tasks.close() });
 }
 

@@ -3,7 +3,7 @@ import { assert, assertEquals, assertNotEquals, assertRejects } from "@std/asser
 import { isFleetError } from "../../../contracts/errors.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
-import { testReadOnly, withReadOnly } from "./read_only_mount.ts";
+import { testReadOnly, withReadOnly } from "../../../testing/read_only_mount.ts";
 
 const HOLDER = fileURLToPath(new URL("./fixtures/lock_holder.ts", import.meta.url));
 

@@ -12,13 +12,13 @@ import { statusReport } from "../../../fleet/status/report.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { resourceKey } from "../../../fleet/stores/resource_document.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
-import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
-import { CAPABLE } from "../operator/task_world.ts";
-import { assertFiring, RULES, runTool } from "./promtool.ts";
-import { ScrapedFleet } from "./scraped_fleet.ts";
+import { CAPABLE } from "../../../testing/operator/fleet_tasks.ts";
+import { assertFiring, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
+import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;

@@ -6,9 +6,9 @@ import { listen } from "../../../operator/metrics/listener.ts";
 import { Monitor } from "../../../operator/metrics/monitor.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorProcess, withConfig } from "../operator/operator_process.ts";
-import { samplesOf } from "./promtool.ts";
-import { ScrapedFleet } from "./scraped_fleet.ts";
+import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
+import { samplesOf } from "../../../testing/servers/prometheus/promtool.ts";
+import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
 
 async function ask(port: number, path: string, method = "GET"): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${port}${path}`, { method });

@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import * as limits from "../../../contracts/limits.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
-import { DEPLOY, RULES, runTool } from "./promtool.ts";
+import { DEPLOY, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
 
 testWith("promtool", "the alerting rules pass their tests, and the scrape example is valid", async (promtool) => {
   await runTool(promtool, ["check", "config", `${DEPLOY}prometheus.yaml`]);

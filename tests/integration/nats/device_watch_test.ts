@@ -6,7 +6,7 @@ import { keySubject, noticeSubject, streamName } from "../../../contracts/subjec
 import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin_bus.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { republishes } from "../../../lib/bus/republish.ts";
-import { bytes, WatchTaker } from "../../conformance/bus_world.ts";
+import { bytes, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { openFleetBus, testFleetConfig } from "../../../testing/servers/nats/test_fleet.ts";

@@ -3,7 +3,7 @@ import { Kvm } from "@nats-io/kv";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, bucketMaxBytes, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { bytes, text } from "../../conformance/bus_world.ts";
+import { bytes, text } from "../../../testing/conformance/bus_subject.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

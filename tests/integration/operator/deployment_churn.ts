@@ -5,20 +5,20 @@
  */
 import { place } from "../../../contracts/placement.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
-import type { OperatorWorld } from "./operator_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 const SITES = ["basel", "bern", "chur"];
 const GROUPS = ["edge", "core"];
 
 /** Changes a world, the same for the same seed. */
 export class DeploymentChurn {
-  readonly #world: OperatorWorld;
+  readonly #world: InProcessFleet;
   readonly #ids: readonly string[];
   readonly #random: () => number;
   /** Never changed after it is there, and placed on every device. */
   static readonly KEPT = "kept";
 
-  constructor(world: OperatorWorld, ids: readonly string[], seed: number) {
+  constructor(world: InProcessFleet, ids: readonly string[], seed: number) {
     this.#world = world;
     this.#ids = ids;
     this.#random = seededRandom(seed);

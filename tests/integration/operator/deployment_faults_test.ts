@@ -5,16 +5,16 @@ import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { GroupSource } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
-import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { withMemoryWorld } from "./memory_world.ts";
-import type { OperatorWorld } from "./operator_world.ts";
+import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
-function test(name: string, body: Parameters<typeof withMemoryWorld>[0]): void {
-  Deno.test(`deployments: ${name}`, () => withMemoryWorld(body));
+function test(name: string, body: Parameters<typeof withFleetInMemory>[0]): void {
+  Deno.test(`deployments: ${name}`, () => withFleetInMemory(body));
 }
 
-async function makeDevice(world: OperatorWorld, id: string, groups = ["edge"]): Promise<void> {
+async function makeDevice(world: InProcessFleet, id: string, groups = ["edge"]): Promise<void> {
   await world.store.create("Device", { name: id, labels: {}, spec: { groups } });
 }
 
@@ -136,7 +136,7 @@ test("what somebody else changes in the bucket is put right", async (world) => {
 /** Writes whose answers get lost, one in each run. */
 async function runWithFault(nth: number, fault: "applied" | "not-applied"): Promise<number> {
   let writes = 0;
-  await withMemoryWorld(async (world, broker) => {
+  await withFleetInMemory(async (world, broker) => {
     const bus = new FaultyBus(broker.connect(), nth, fault);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
     await world.operator({ bus, store });

@@ -2,21 +2,21 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DesiredHistory } from "./desired_history.ts";
-import { withMemoryWorld } from "./memory_world.ts";
-import type { OperatorWorld } from "./operator_world.ts";
+import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 const IN_BASEL = { targetSelector: { matchLabels: { site: "basel" } } };
 const NEXT_IMAGE = { podmanV0: { containers: [{ name: "app", image: "registry.example/app:2" }] } };
 
 /** Devices as the operator made them, without one that runs. */
-async function makeDevices(world: OperatorWorld): Promise<void> {
+async function makeDevices(world: InProcessFleet): Promise<void> {
   for (const [id, site] of [["d1", "basel"], ["d2", "basel"]] as const) {
     await world.store.create("Device", { name: id, labels: { site }, spec: { groups: ["edge"] } });
   }
 }
 
 /** Everything that can change about deployments, at once. */
-async function changeEverything(world: OperatorWorld): Promise<void> {
+async function changeEverything(world: InProcessFleet): Promise<void> {
   await world.store.delete("FleetDeployment", "old");
   await world.deployment("edited", NEXT_IMAGE);
   await world.deployment("new");
@@ -30,7 +30,7 @@ async function changeEverything(world: OperatorWorld): Promise<void> {
  */
 async function killedAt(nth: number, isApplied: boolean): Promise<number> {
   let writes = 0;
-  await withMemoryWorld(async (world) => {
+  await withFleetInMemory(async (world) => {
     await makeDevices(world);
     const stop = await world.operator();
     for (const name of ["kept", "old", "edited"]) await world.deployment(name);
@@ -83,7 +83,7 @@ const ALL = ["db 1", "web 1"];
 /** As {@link killedAt}, for the first deployments of a fleet whose bucket is empty. */
 async function killedWhileFilling(nth: number): Promise<number> {
   let writes = 0;
-  await withMemoryWorld(async (world) => {
+  await withFleetInMemory(async (world) => {
     await world.bus.ensureBuckets(BUCKET_SPECS, 10, 1);
     await makeDevices(world);
     await world.deployment("web");

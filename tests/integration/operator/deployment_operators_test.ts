@@ -4,8 +4,8 @@ import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DeploymentChurn } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
-import { testOnNats } from "./nats_world.ts";
-import { OperatorProcess, withConfig } from "./operator_process.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
 
 const IDS = Array.from({ length: 20 }, (_, index) => `d${index}`);
 

@@ -8,9 +8,9 @@ import { BucketGroupSource, type GroupSource } from "../../../operator/cache/gro
 import { runOperator } from "../../../operator/run_operator.ts";
 import { type Fault, FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
 import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { withMemoryWorld } from "./memory_world.ts";
+import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
 
 /** Groups that a test gives and takes away. */
 class ScriptedGroups implements GroupSource {
@@ -45,7 +45,7 @@ class ScriptedGroups implements GroupSource {
 }
 
 Deno.test("a group source that fails is asked again, and takes no device from its release", () =>
-  withMemoryWorld(async (world) => {
+  withFleetInMemory(async (world) => {
     const groups = new ScriptedGroups();
     await world.operator({ groups });
     const device = world.device("d1", { heartbeatMs: 50 });
@@ -82,7 +82,7 @@ Deno.test("a group source that fails is asked again, and takes no device from it
 /** One device that failed once, and a next release: few writes, and each of them matters. */
 async function runWithFault(nth: number, fault: Fault): Promise<number> {
   let writes = 0;
-  await withMemoryWorld(async (world, broker) => {
+  await withFleetInMemory(async (world, broker) => {
     await world.release("stable");
     const device = world.device("d1", {
       outcome: ({ targetVersion }) => targetVersion === "1.1.0" ? "failed" : "complete",
@@ -117,7 +117,7 @@ for (const fault of ["applied", "not-applied"] as const) {
 /** A device that fails while no operator runs; then one comes whose n-th write gets no answer. */
 async function failUnseen(nth: number, fault: Fault): Promise<number> {
   let writes = 0;
-  await withMemoryWorld(async (world, broker) => {
+  await withFleetInMemory(async (world, broker) => {
     const stop = await world.operator();
     const device = world.device("d1", {
       phaseMs: 100,
@@ -179,7 +179,7 @@ Deno.test("a connection that was given up is replaced by another one", async () 
 });
 
 Deno.test("groups from the bucket authorize in the place of the resource's, and one that cannot be read holds its device", () =>
-  withMemoryWorld(async (world, broker) => {
+  withFleetInMemory(async (world, broker) => {
     const log = createLogger({ sink: (line) => world.lines.push(line), format: "json" });
     await world.operator({ groups: new BucketGroupSource({ bus: broker.connect(), log }) });
     const bucket = await world.bus.bucket(BUCKETS.deviceGroups);
@@ -211,7 +211,7 @@ Deno.test("groups from the bucket authorize in the place of the resource's, and 
   }));
 
 Deno.test("a full bucket is logged once, as an error with its name and the remedy", () =>
-  withMemoryWorld(async (world) => {
+  withFleetInMemory(async (world) => {
     const specs = BUCKET_SPECS.filter(({ name }) => name === BUCKETS.resources)
       .map((spec) => ({ ...spec, baseBytes: 0, bytesPerDevice: 1 }));
     await world.operator({ buckets: { specs, fleetSize: 1, replicas: 1 } });

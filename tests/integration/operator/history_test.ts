@@ -3,14 +3,14 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
 import { documentBytes } from "../../../operator/runtime/documents.ts";
-import { MemoryFleet, sampleHeartbeat } from "../../../testing/fleet/memory_fleet.ts";
-import { runLine } from "../../../testing/fleet/memory_fleetctl.ts";
+import { MemoryFleet, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import { TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 /** No device goes stale on a busy machine. */
 const PATIENT = { bounds: { heartbeatIntervalMs: 100, staleAfterMs: 600_000, lostAfterMs: 600_000 } };
@@ -65,7 +65,7 @@ testOnNats("a release's outcome survives its replacement, two operators and a re
 });
 
 testOnNats("a deleted schedule keeps its runs' reasons and curves, and its skips", async (world, server) => {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   const gate = Promise.withResolvers<void>();
   try {
     await world.operator(PATIENT);

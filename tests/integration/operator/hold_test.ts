@@ -1,24 +1,24 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { SpecMembers } from "../../../fleet/resource_store.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { type InProcessFleet, TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import { type OperatorWorld, TEST_BOUNDS } from "./operator_world.ts";
-import { CAPABLE, TaskWorld } from "./task_world.ts";
 
 const holdFor = (ms = 90 * 86_400_000) => ({ reason: "audit", until: new Date(Date.now() + ms).toISOString() });
 
-function testHolds(name: string, body: (world: OperatorWorld, tasks: TaskWorld) => Promise<void>): void {
+function testHolds(name: string, body: (world: InProcessFleet, tasks: FleetTasks) => Promise<void>): void {
   testOnNats(`holds: ${name}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     await world.operator({ bounds: { ...TEST_BOUNDS, staleAfterMs: 600_000, lostAfterMs: 600_000 } });
     await body(world, tasks).finally(() => tasks.close());
   });
 }
 
 /** Changes a device's spec, and waits until the operator has seen it. */
-async function change(world: OperatorWorld, id: string, members: SpecMembers<"Device">): Promise<void> {
+async function change(world: InProcessFleet, id: string, members: SpecMembers<"Device">): Promise<void> {
   await waitUntil(`a change of ${id}`, async () => {
     const version = (await world.store.get("Device", id))?.metadata.resourceVersion ?? "";
     return (await world.store.changeSpec("Device", id, members, version)).ok;
@@ -26,11 +26,11 @@ async function change(world: OperatorWorld, id: string, members: SpecMembers<"De
   await world.until("Device", id, ({ metadata, status }) => status?.observedGeneration === metadata.generation);
 }
 
-const untilState = (world: OperatorWorld, id: string, state: string) =>
+const untilState = (world: InProcessFleet, id: string, state: string) =>
   world.untilDevice(id, ({ desiredReason }) => desiredReason === state);
 
 /** A device that has reported, but picks up no intents. */
-async function passiveDevice(world: OperatorWorld, id: string): Promise<ScriptedDevice> {
+async function passiveDevice(world: InProcessFleet, id: string): Promise<ScriptedDevice> {
   const device = new ScriptedDevice(world.bus, id, { capabilities: CAPABLE });
   await device.publishInfo();
   await device.heartbeat();

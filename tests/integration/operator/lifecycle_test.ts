@@ -2,15 +2,15 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorWorld } from "./operator_world.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 /** Registers a test of one operator over a broker in memory. */
-function test(name: string, body: (world: OperatorWorld, broker: MemoryBroker) => Promise<void>): void {
+function test(name: string, body: (world: InProcessFleet, broker: MemoryBroker) => Promise<void>): void {
   Deno.test(`operator: ${name}`, async () => {
     const broker = new MemoryBroker();
-    const world = await OperatorWorld.open({
+    const world = await InProcessFleet.open({
       connect: () => Promise.resolve(broker.connect()),
       close: () => Promise.resolve(),
     });

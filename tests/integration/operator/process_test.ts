@@ -5,10 +5,10 @@ import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_inf
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorProcess, withConfig } from "./operator_process.ts";
+import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
 
 const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteIntervalMs: 20 };
 

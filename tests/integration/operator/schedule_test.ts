@@ -8,12 +8,12 @@ import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
 import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import type { OperatorWorld } from "./operator_world.ts";
-import { TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 /** Stores a daily schedule, created an hour ago, whose tick is the present minute. */
-async function dueSchedule(world: OperatorWorld, suspend = false): Promise<TaskSchedule> {
+async function dueSchedule(world: InProcessFleet, suspend = false): Promise<TaskSchedule> {
   const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 3_600_000 });
   const spec = { schedule: { daily: { at: new Date().toISOString().slice(11, 16) } }, template: runSpec(), suspend };
   await store.create("TaskSchedule", { name: "nightly", labels: {}, spec });
@@ -21,7 +21,7 @@ async function dueSchedule(world: OperatorWorld, suspend = false): Promise<TaskS
 }
 
 testOnNats("two operators make one run for a tick, and it outlives suspension and deletion", async (world) => {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   const gate = Promise.withResolvers<void>();
   try {
     await Promise.all([world.operator(), world.operator()]);
@@ -46,7 +46,7 @@ testOnNats("two operators make one run for a tick, and it outlives suspension an
 });
 
 testOnNats("a schedule's oldest runs move to the history, and other runs stay", async (world) => {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   try {
     const { metadata: { uid } } = await dueSchedule(world, true);
     const uids = [];
@@ -72,7 +72,7 @@ testOnNats("a schedule's oldest runs move to the history, and other runs stay", 
 });
 
 testOnNats("neither a schedule that is created again nor a copy of its run repeats a tick", async (world) => {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   try {
     await world.operator();
     await tasks.devices(["d1"]);

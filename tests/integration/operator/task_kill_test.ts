@@ -3,8 +3,8 @@ import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
-import { testOnNats } from "./nats_world.ts";
-import { TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 /**
  * Operators that are killed between any two writes of a run, and several of them at once: the run ends as if there had
@@ -25,7 +25,7 @@ function isOfRun({ name, uid }: TaskRun["metadata"], bucket: BucketName, key: st
 
 /** Lets an operator work until it is killed at its n-th write of a task. @returns whether it was */
 async function operateUntilKilled(
-  tasks: TaskWorld,
+  tasks: FleetTasks,
   { metadata }: TaskRun,
   nth: number,
   isApplied: boolean,
@@ -44,7 +44,7 @@ async function operateUntilKilled(
 
 /** One run after the other, each with an operator that is killed at a later write than the one before. */
 async function killAtEveryWrite(
-  tasks: TaskWorld,
+  tasks: FleetTasks,
   isApplied: boolean,
   wanted: Partial<TaskRunStatus>,
   check: (runId: string, what: string) => Promise<void>,
@@ -74,7 +74,7 @@ async function killAtEveryWrite(
 for (const isApplied of [true, false]) {
   const what = isApplied ? "with it" : "before it";
   testOnNats(`tasks: killed at every write of a run that goes well, ${what}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     try {
       const stop = await world.operator();
       await tasks.devices(["c1", "d1", "d2"], {}, 1);
@@ -91,7 +91,7 @@ for (const isApplied of [true, false]) {
   });
 
   testOnNats(`tasks: killed at every write of a run whose canary fails, ${what}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     try {
       const stop = await world.operator();
       await tasks.devices(["c1"], { outcome: () => "failed" }, 1);
@@ -115,7 +115,7 @@ for (const isApplied of [true, false]) {
 testOnNats(
   "tasks: three operators on twenty devices with canaries write one plan and one intent each",
   async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     try {
       for (let operator = 0; operator < 3; operator++) await world.operator({ groups: deviceSpecGroups });
       const ids = Array.from({ length: 20 }, (_, index) => `d${String(index).padStart(2, "0")}`);

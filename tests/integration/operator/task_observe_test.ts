@@ -2,13 +2,13 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { observing } from "../../../operator/runtime/observe.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import { TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 testOnNats(
   "tasks: in observe mode what would be frozen, written and withdrawn is printed, and nothing is",
   async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     const lines: string[] = [];
     const readOnly = observing(world, (line) => lines.push(line));
     const printed = (write: string) =>

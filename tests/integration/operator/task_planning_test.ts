@@ -8,12 +8,12 @@ import { BucketGroupSource } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { StoreEvent } from "../../../fleet/resource_store.ts";
 import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
-import { testOnNats } from "./nats_world.ts";
-import { CAPABLE, TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
-function testPlanning(name: string, body: (tasks: TaskWorld, delay: Delay) => Promise<void>): void {
+function testPlanning(name: string, body: (tasks: FleetTasks, delay: Delay) => Promise<void>): void {
   testOnNats(`tasks: ${name}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     const delay = new Delay();
     try {
       await body(tasks, delay);

@@ -2,11 +2,11 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS, runKey } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import { TaskWorld } from "./task_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 testOnNats("tasks: a run deleted between two watches is forgotten, and its intents are withdrawn", async (world) => {
-  const tasks = new TaskWorld(world);
+  const tasks = new FleetTasks(world);
   // This store's watch ends where it would report the deletion, so the next listing merely lacks the run.
   const store = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources));
   store.watch = async function* (kind, signal) {

@@ -2,15 +2,15 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
-import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../../testing/fleet/scripted_system.ts";
+import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import { CAPABLE, TaskWorld } from "./task_world.ts";
 
-function testTasks(name: string, body: (tasks: TaskWorld) => Promise<void>): void {
+function testTasks(name: string, body: (tasks: FleetTasks) => Promise<void>): void {
   testOnNats(`tasks: ${name}`, async (world) => {
-    const tasks = new TaskWorld(world);
+    const tasks = new FleetTasks(world);
     try {
       await body(tasks);
     } finally {
@@ -24,7 +24,7 @@ const passed = Promise.resolve();
 const before = (gate: Promise<void>) => ({ gate: (phase: string) => phase === "succeeded" ? gate : passed });
 
 /** Waits until a device has said that it has accepted its attempt. */
-async function accepted({ world }: TaskWorld, deviceId: string, runId: string): Promise<void> {
+async function accepted({ world }: FleetTasks, deviceId: string, runId: string): Promise<void> {
   const statuses = await world.bus.bucket(BUCKETS.systemUpgradeStatus);
   await waitUntil(`${deviceId} to accept`, async () => await statuses.get(`${deviceId}.${runId}`) !== null);
 }

@@ -3,8 +3,8 @@ import { agentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "./nats_world.ts";
-import type { OperatorWorld } from "./operator_world.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 const DEVICES = 60;
 const IDS = Array.from({ length: DEVICES }, (_, index) => `d${index}`);
@@ -12,7 +12,7 @@ const IDS = Array.from({ length: DEVICES }, (_, index) => `d${index}`);
 const BAD_IDS = IDS.filter((_, index) => index % 10 === 3);
 
 /** Every intent that was ever written, as `device identity`. */
-async function recordIntents(world: OperatorWorld, signal: AbortSignal, written: string[]): Promise<void> {
+async function recordIntents(world: InProcessFleet, signal: AbortSignal, written: string[]): Promise<void> {
   const intents = await world.bus.bucket(BUCKETS.upgradeIntent);
   for await (const event of intents.watch("*", signal)) {
     if (event.kind !== "entry") continue;
@@ -21,7 +21,7 @@ async function recordIntents(world: OperatorWorld, signal: AbortSignal, written:
   }
 }
 
-async function makeFleet(world: OperatorWorld): Promise<void> {
+async function makeFleet(world: InProcessFleet): Promise<void> {
   for (const id of IDS) {
     world.device(id, {
       phaseMs: 20,

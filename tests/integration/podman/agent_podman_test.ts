@@ -2,19 +2,19 @@
 import { assert, assertEquals } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
-import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
-import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import { ProcessFixture } from "../agent/agent_process.ts";
+import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { podmanMissing, PodmanService } from "./podman_service.ts";
+import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
 const LONG = ["/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 0.1; done"];
 
 interface Setting {
-  readonly fixture: ProcessFixture;
+  readonly fixture: ProcessDevice;
   readonly podman: PodmanService;
   readonly desired: DesiredStateWriter;
   readonly list: () => Promise<EngineContainer[]>;
@@ -25,7 +25,7 @@ function podmanTest(name: string, test: (setting: Setting) => Promise<void>): vo
     name: `agent process with Podman: ${name}${skipped}`,
     ignore: missing !== undefined,
     fn: () =>
-      ProcessFixture.use(async (fixture) => {
+      ProcessDevice.use(async (fixture) => {
         const podman = await PodmanService.start();
         try {
           await fixture.configure({

@@ -2,11 +2,11 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
 import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
-import { FleetctlProgram } from "../../../testing/fleet/fleetctl_program.ts";
-import { OPERATOR, ProcessFixture } from "../agent/agent_process.ts";
-import { OperatorProcess, withConfig } from "../operator/operator_process.ts";
+import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
+import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
+import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { podmanMissing, PodmanService } from "./podman_service.ts";
+import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
@@ -40,10 +40,10 @@ async function withFleet(
   body: (
     fleetctl: (...args: string[]) => Promise<string>,
     podman: PodmanService,
-    fixture: ProcessFixture,
+    fixture: ProcessDevice,
   ) => Promise<void>,
 ): Promise<void> {
-  await ProcessFixture.use(async (fixture) => {
+  await ProcessDevice.use(async (fixture) => {
     const podman = await PodmanService.start();
     try {
       const bounds = {

@@ -5,7 +5,7 @@ import { containerContent } from "../../../contracts/container_content.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";
-import { hasRunc, podmanMissing, PodmanService } from "./podman_service.ts";
+import { hasRunc, podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;

@@ -9,8 +9,8 @@ import {
   openService,
   type ProcessRoot,
   programEnvironment,
-} from "../../../testing/fakes/process_service_subject.ts";
-import type { ServiceProgram } from "../../../testing/fakes/service_program.ts";
+} from "../../../testing/conformance/process_service_subject.ts";
+import type { ServiceProgram } from "../../../testing/conformance/service_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const READY: ServiceProgram = { does: "ready" };

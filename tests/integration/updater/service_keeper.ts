@@ -7,7 +7,7 @@ import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { openProcessService } from "../../../updater/services/supervisor/process_service.ts";
-import { programEnvironment } from "../../../testing/fakes/process_service_subject.ts";
+import { programEnvironment } from "../../../testing/conformance/process_service_subject.ts";
 
 const service = await openProcessService({
   paths: managedPaths(Deno.args[0]),

@@ -18,7 +18,11 @@ import { openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { createProcessRoot, openService, type ProcessRoot } from "../../../testing/fakes/process_service_subject.ts";
+import {
+  createProcessRoot,
+  openService,
+  type ProcessRoot,
+} from "../../../testing/conformance/process_service_subject.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";

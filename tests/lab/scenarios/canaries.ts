@@ -6,7 +6,7 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
-import { ScriptedDevice } from "../../../testing/fleet/scripted_device.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { DEVICE_ID } from "../lab_fleet.ts";
 import { GROUP, withOperator } from "../lab_operator.ts";
 import type { Scenario } from "../scenario.ts";

@@ -7,7 +7,7 @@ import { assertEquals, assertLessOrEqual } from "@std/assert";
 import { ARCHITECTURES, type BinaryForm } from "../../../contracts/formats.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
-import { buildLabProgram } from "../lab_program.ts";
+import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
 import { assertEnd, type NoteFigure, type Scenario } from "../scenario.ts";
 
 /** systemd's message ids. */

@@ -6,7 +6,7 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { REPOSITORY_TOOLS } from "../apt_repository.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
-import { deviceDeno } from "../lab_toolchain.ts";
+import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
 import { type PackageChanges, type PackageLab, TAKEOVER, withPackages } from "../package_lab.ts";
 import { assertEnd, catchIn, type Scenario } from "../scenario.ts";
 

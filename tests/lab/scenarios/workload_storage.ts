@@ -4,10 +4,10 @@
  * @module
  */
 import { assertEquals, assertMatch, assertNotEquals, assertRejects } from "@std/assert";
-import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
-import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
-import type { ImageRegistry } from "../../integration/podman/image_registry.ts";
+import type { ImageRegistry } from "../../../testing/servers/podman/image_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { appLayer, askPodman, PODMAN_STORAGE, startRegistry } from "../lab_podman.ts";

@@ -5,8 +5,8 @@
  */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { DesiredStateWriter } from "../../../testing/fakes/desired_state_writer.ts";
-import { untilReported } from "../../../testing/samples/reported_deployments.ts";
+import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
+import { untilReported } from "../../../testing/agent/reported_deployments.ts";
 import { containerOf, entryDocument } from "../../../testing/samples/workload_samples.ts";
 import { FAST_AGENT } from "../../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";

@@ -11,8 +11,15 @@ import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { fetcherOf, PATHS, proberOf, runningAgent, type Scenario, setUpDisk } from "../crash/simulated_device.ts";
-import { type AgentBehaviour, agentBinary, SimulatedService } from "../crash/simulated_service.ts";
+import {
+  fetcherOf,
+  PATHS,
+  proberOf,
+  runningAgent,
+  type Scenario,
+  setUpDisk,
+} from "../../../testing/updater/simulated_device.ts";
+import { type AgentBehaviour, agentBinary, SimulatedService } from "../../../testing/updater/simulated_service.ts";
 
 /** A previous agent that never gets READY. */
 const SCENARIO: Scenario = { name: "repair", candidate: "exits-1", previous: "never-ready", ends: "failed" };

@@ -5,8 +5,8 @@ import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { FakeServiceManager } from "../../../testing/fakes/fake_service_manager.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
-import { SCENARIOS } from "../crash/scenarios.ts";
-import { fastClock, fetcherOf, PATHS, proberOf, setUpDisk } from "../crash/simulated_device.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import { fastClock, fetcherOf, PATHS, proberOf, setUpDisk } from "../../../testing/updater/simulated_device.ts";
 
 /** Boot and invocation in the journal once an updater of another boot has brought the previous agent back. */
 async function idsAfterBoot(state: string, bootId: string | undefined): Promise<Partial<Transaction>> {

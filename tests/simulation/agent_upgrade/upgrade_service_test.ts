@@ -15,9 +15,9 @@ import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgra
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SCENARIOS } from "../crash/scenarios.ts";
-import { fastClock, PATHS, proberOf, runningAgent, setUpDisk } from "../crash/simulated_device.ts";
-import { agentBinary, type AgentProcess, SimulatedService } from "../crash/simulated_service.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import { fastClock, PATHS, proberOf, runningAgent, setUpDisk } from "../../../testing/updater/simulated_device.ts";
+import { agentBinary, type AgentProcess, SimulatedService } from "../../../testing/updater/simulated_service.ts";
 
 const [GOOD] = SCENARIOS;
 const NEVER = new AbortController().signal;

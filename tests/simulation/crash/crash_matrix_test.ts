@@ -1,9 +1,9 @@
-import { report } from "../../../testing/samples/report.ts";
+import { report } from "../../../testing/report.ts";
 import { assert, assertEquals } from "@std/assert";
-import { countingGate, killingGate, type KillPoint } from "./killing_gate.ts";
+import { countingGate, killingGate, type KillPoint } from "../../../testing/updater/killing_gate.ts";
 import { assertLegalEnd } from "./legal_end.ts";
-import { SCENARIOS } from "./scenarios.ts";
-import { live, newDevice, type Scenario, type SimulatedDevice } from "./simulated_device.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import { live, newDevice, type Scenario, type SimulatedDevice } from "../../../testing/updater/simulated_device.ts";
 
 /** Lives in a row that are killed at the same point, for "forever": no life is told how many there will be. */
 const LIVES_KILLED = 5;

@@ -4,8 +4,8 @@ import { renameDurably } from "../../../lib/durable/replace_file.ts";
 import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";
 import type { FileOperation } from "../../../testing/fakes/file_operation.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { report } from "../../../testing/samples/report.ts";
-import { brokenStates, CHANGES, diskBefore, type DurableChange } from "./durable_world.ts";
+import { report } from "../../../testing/report.ts";
+import { brokenStates, CHANGES, diskBefore, type DurableChange } from "./durable_changes.ts";
 
 const isSync = ({ name }: FileOperation) => name === "sync" || name === "syncDirectory";
 

@@ -5,7 +5,7 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../../lib/durable/replace_file.ts";
 import { type ErrnoFault, FaultyFileSystem, type FileFault } from "../../../testing/fakes/faulty_file_system.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { CHANGES, DIRECTORY, diskBefore, type DurableChange } from "./durable_world.ts";
+import { CHANGES, DIRECTORY, diskBefore, type DurableChange } from "./durable_changes.ts";
 
 const ERRNOS = ["ENOSPC", "EIO"] as const;
 const TIMES = ["once", "always"] as const;

@@ -1,12 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
-import type { Gate } from "./gated_file_system.ts";
-import { countingGate } from "./killing_gate.ts";
+import type { Gate } from "../../../testing/updater/gated_file_system.ts";
+import { countingGate } from "../../../testing/updater/killing_gate.ts";
 import { assertLegalEnd, phaseOn } from "./legal_end.ts";
 import { repair } from "./repair.ts";
-import { SCENARIOS } from "./scenarios.ts";
-import { live, newDevice, type Scenario } from "./simulated_device.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import { live, newDevice, type Scenario } from "../../../testing/updater/simulated_device.ts";
 
 const SERVICE_OPERATIONS = new Set(["start", "stop"]);
 

@@ -15,9 +15,9 @@ import {
   runningAgent,
   type Scenario,
   setUpDisk,
-} from "./simulated_device.ts";
+} from "../../../testing/updater/simulated_device.ts";
 import { phaseOn } from "./legal_end.ts";
-import { SimulatedService } from "./simulated_service.ts";
+import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
 
 /** Starts that fail in the outage, each with other last words: far more than the journal has reserve slots. */
 const FAILED_STARTS = 5 * JOURNAL_RESERVE_SLOTS;

@@ -8,8 +8,8 @@ import type { UpgradePhase } from "../../../contracts/agent_upgrade.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { JournalStore, publicPhase } from "../../../updater/agent_upgrade/journal.ts";
-import { PATHS, type Scenario } from "./simulated_device.ts";
-import { type AgentProcess, readAgent } from "./simulated_service.ts";
+import { PATHS, type Scenario } from "../../../testing/updater/simulated_device.ts";
+import { type AgentProcess, readAgent } from "../../../testing/updater/simulated_service.ts";
 
 /** Public phase of the journal on a disk; `none` without a transaction. It throws where the journal is corrupt. */
 export async function phaseOn(disk: FileSystem): Promise<UpgradePhase | "none"> {

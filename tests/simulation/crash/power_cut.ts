@@ -5,11 +5,11 @@
  */
 import { assertEquals } from "@std/assert";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { countingGate, killingGate } from "./killing_gate.ts";
+import { countingGate, killingGate } from "../../../testing/updater/killing_gate.ts";
 import { assertLegalEnd } from "./legal_end.ts";
-import { type LifeOptions, live, newDevice, type Scenario } from "./simulated_device.ts";
+import { type LifeOptions, live, newDevice, type Scenario } from "../../../testing/updater/simulated_device.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
-import type { AgentProcess } from "./simulated_service.ts";
+import type { AgentProcess } from "../../../testing/updater/simulated_service.ts";
 
 /** A life of which the power is cut. */
 export interface CutLife {

@@ -1,4 +1,4 @@
-import { report } from "../../../testing/samples/report.ts";
+import { report } from "../../../testing/report.ts";
 import { assert, assertEquals } from "@std/assert";
 import { errorText } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem, WritableFile } from "../../../lib/durable/file_system.ts";
@@ -13,8 +13,8 @@ import {
   recoveryLife,
   upgradeLife,
 } from "./power_cut.ts";
-import { SCENARIOS } from "./scenarios.ts";
-import type { Scenario } from "./simulated_device.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import type { Scenario } from "../../../testing/updater/simulated_device.ts";
 
 /** Least number of states that are recovered from when there are more of them. */
 const SAMPLE_STATES = Number(Deno.env.get("POWER_CUT_STATES") ?? 100_000);

@@ -2,9 +2,9 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { errnoError, type LinkedFileSystem } from "../../../lib/durable/file_system.ts";
 import { assertLegalEnd, phaseOn } from "./legal_end.ts";
 import { repair } from "./repair.ts";
-import { SCENARIOS } from "./scenarios.ts";
-import { live, newDevice, PATHS, type Scenario } from "./simulated_device.ts";
-import { readAgent } from "./simulated_service.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import { live, newDevice, PATHS, type Scenario } from "../../../testing/updater/simulated_device.ts";
+import { readAgent } from "../../../testing/updater/simulated_service.ts";
 
 /** A disk of which a part goes read-only at a change, and stays so until it is remounted. */
 class FailingDisk {

@@ -8,9 +8,9 @@ import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
-import { gatedFileSystem } from "./gated_file_system.ts";
-import { fastClock, fetcherOf, type LifeOptions, PATHS, proberOf } from "./simulated_device.ts";
-import { SimulatedService } from "./simulated_service.ts";
+import { gatedFileSystem } from "../../../testing/updater/gated_file_system.ts";
+import { fastClock, fetcherOf, type LifeOptions, PATHS, proberOf } from "../../../testing/updater/simulated_device.ts";
+import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
 
 /**
  * Repairs a device with an installed version.

@@ -19,7 +19,7 @@ import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { sampleHeartbeat } from "../../../testing/fleet/memory_fleet.ts";
+import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 
 export const NAME = "agent";

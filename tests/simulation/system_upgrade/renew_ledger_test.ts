@@ -20,7 +20,7 @@ import {
   SAMPLE_LEDGERS,
   sampleSystemAttempt,
 } from "../../../testing/samples/ledger_samples.ts";
-import { fastClock } from "../crash/simulated_device.ts";
+import { fastClock } from "../../../testing/updater/simulated_device.ts";
 
 const NOW_MS = LEDGER_START_MS + 60_000;
 

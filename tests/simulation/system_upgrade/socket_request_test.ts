@@ -15,9 +15,16 @@ import { FIRST_BOOT, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../../t
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SCENARIOS } from "../crash/scenarios.ts";
-import { fastClock, fetcherOf, PATHS, proberOf, runningAgent, setUpDisk } from "../crash/simulated_device.ts";
-import { SimulatedService } from "../crash/simulated_service.ts";
+import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
+import {
+  fastClock,
+  fetcherOf,
+  PATHS,
+  proberOf,
+  runningAgent,
+  setUpDisk,
+} from "../../../testing/updater/simulated_device.ts";
+import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
 
 /** An updater behind its real socket, whose upgrade of the system waits until a test lets it continue. */
 async function withUpdater(

@@ -3,10 +3,10 @@ import { isTerminalSystemPhase } from "../../../contracts/system_upgrade.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { LedgerStore } from "../../../updater/system_upgrade/ledger.ts";
-import { countingGate, killingGate, type KillPoint } from "../crash/killing_gate.ts";
-import type { Gate } from "../crash/gated_file_system.ts";
+import { countingGate, killingGate, type KillPoint } from "../../../testing/updater/killing_gate.ts";
+import type { Gate } from "../../../testing/updater/gated_file_system.ts";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { report } from "../../../testing/samples/report.ts";
+import { report } from "../../../testing/report.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import {
   bootAgain,
@@ -18,7 +18,7 @@ import {
   newDisk,
   newMachine,
   PATHS,
-} from "./simulated_machine.ts";
+} from "../../../testing/updater/simulated_machine.ts";
 
 /** Lives in a row that are killed at the same point. */
 const LIVES_KILLED = 4;

@@ -11,7 +11,7 @@ import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import { type ReleasedRun, releaseWave } from "../../../operator/tasks/intents.ts";
 import { RunProgress } from "../../../operator/tasks/progress.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 
 const START_MS = Date.parse("2026-06-01T00:00:00.000Z");

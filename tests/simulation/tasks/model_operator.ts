@@ -18,7 +18,7 @@ import type { TaskContext } from "../../../operator/tasks/context.ts";
 import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
 import { type FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import type { MemoryBroker, MemoryBus } from "../../../testing/fakes/memory_bus.ts";
-import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 
 /** How long an operator of a model waits for what may only not be there yet, in ms. */
 export const SETTLE_MS = 1_000;

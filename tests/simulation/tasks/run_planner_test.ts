@@ -9,7 +9,7 @@ import { FleetCache, holdDocument } from "../../../operator/cache/fleet_cache.ts
 import { Interner } from "../../../operator/runtime/documents.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { scriptedGroups } from "../../../testing/fleet/scripted_groups.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 import { RUN_ID, taskRun } from "../../../testing/samples/task_samples.ts";
 import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
 

@@ -14,7 +14,7 @@ import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/fleet/scripted_system.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";

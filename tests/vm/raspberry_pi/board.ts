@@ -10,7 +10,7 @@ import { assertSound } from "../../lab/scenario.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { copyDisk, MACHINES, VmDevice } from "../vm_device.ts";
 import type { VmBoot } from "../vm_hardware.ts";
-import { loadSystem, type Model, MODELS } from "./boot_loader.ts";
+import { loadSystem, type Model, MODELS } from "../../../testing/fakes/raspberry_pi_boot_loader.ts";
 import { readCard } from "./card.ts";
 
 const NO_CLOCK = "initcall_blacklist=pl031_driver_init";

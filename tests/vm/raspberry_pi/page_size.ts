@@ -11,7 +11,7 @@ import { compileProgram } from "../../../build/compiled_form.ts";
 import { digestOf } from "../../../build/release_folder.ts";
 import type { BinaryForm } from "../../../contracts/formats.ts";
 import type { LabFleet } from "../../lab/lab_fleet.ts";
-import { deviceDeno } from "../../lab/lab_toolchain.ts";
+import { deviceDeno } from "../../../testing/builds/lab_toolchain.ts";
 import type { Scenario } from "../../lab/scenario.ts";
 import { assertForm } from "../../lab/scenarios/forms.ts";
 import { piOf } from "./board.ts";

@@ -1,0 +1,195 @@
+/**
+ * The processes of a fleet benchmark: nats-server with TLS and a user per device, the built operator, and the device hosts.
+ *
+ * @module
+ */
+import { fileURLToPath } from "node:url";
+import { buildScript } from "../../build/script_form.ts";
+import { managedPaths } from "../../contracts/managed_paths.ts";
+import { openStore } from "../../fleet/access/open_store.ts";
+import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { connectBus } from "../../lib/bus/connect.ts";
+import { natsAuth } from "../../lib/bus/nats_settings.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
+import { startChild } from "../../testing/child_process.ts";
+import { type NatsServer, startNatsServer } from "../../testing/servers/nats/nats_server.ts";
+import { fleetAccountsConfig, tlsConfig } from "../../testing/servers/nats/server_config.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
+import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";
+import { type LineServer, startLineServer } from "../measure/line_server.ts";
+import { memoryOf, MONITORING_CONFIG } from "./meters.ts";
+import { deviceIds, PASSWORD } from "./simulated_device.ts";
+import { forEachInTurn } from "./turns.ts";
+
+/** Keeps each host within V8's default heap and its garbage collection pauses short. */
+export const DEVICES_PER_HOST = 2_500;
+const PHASE_TIMEOUT_MS = 1_200_000;
+const POLL_MS = 200;
+/** Saves CPU for the server: the NATS client builds an error, with a stack trace, for every request. */
+const HOST_V8_FLAGS = "--v8-flags=--single-threaded-gc,--min-semi-space-size=32,--stack-trace-limit=0";
+const RELEASE = release({ name: "next" });
+
+export function until<T>(what: string, condition: () => Promise<T>): Promise<Exclude<T, false | null | undefined>> {
+  return waitUntil(what, condition, PHASE_TIMEOUT_MS, POLL_MS);
+}
+
+export interface FleetRun {
+  readonly size: number;
+  /** How long to watch the fleet at rest, and again once it is back after the restart. */
+  readonly restS: number;
+  readonly heartbeatS: number;
+  readonly directory: string;
+  readonly report: (progress: string) => void;
+}
+
+export interface Broker {
+  readonly server: NatsServer;
+  readonly url: string;
+  readonly caFile: string;
+}
+
+/** @param users Number of devices that may log in */
+export async function startBroker(stack: AsyncDisposableStack, parent: string, users: number): Promise<Broker> {
+  const directory = await Deno.makeTempDir({ dir: parent });
+  const authority = await createTestAuthority();
+  const { cert, key } = await authority.issue();
+  const [caFile, certFile, keyFile] = [`${directory}/ca.pem`, `${directory}/cert.pem`, `${directory}/key.pem`];
+  await Deno.writeTextFile(caFile, authority.caCert);
+  await Deno.writeTextFile(certFile, cert);
+  await Deno.writeTextFile(keyFile, key);
+  const accounts = fleetAccountsConfig({
+    programs: [{ user: "operator", password: PASSWORD }],
+    devices: deviceIds(users).map((deviceId) => ({ deviceId, password: PASSWORD })),
+  });
+  const config = MONITORING_CONFIG + tlsConfig({ certFile, keyFile }) + accounts;
+  const server = stack.adopt(await startNatsServer({ directory, config }), (server) => server.kill9());
+  return { server, url: `tls://127.0.0.1:${server.port}`, caFile };
+}
+
+/** A running operator, and a connection with its rights. */
+export interface Operator {
+  readonly pid: number;
+  readonly bus: Bus;
+  readonly store: ResourceStore;
+}
+
+/** Resolves when the buckets exist. */
+export async function startOperator(stack: AsyncDisposableStack, broker: Broker, fleetSize: number): Promise<Operator> {
+  const { caFile, server: { directory }, url } = broker;
+  const { path } = await buildScript({ program: "fleet-operator", version: "1.0.0", outPath: `${directory}/operator` });
+  const [configFile, passwordFile, logFile] = [`${path}.json`, `${path}.password`, `${path}.log`];
+  const nats = { servers: [url], user: "operator", passwordFile, caFile };
+  await Deno.writeTextFile(passwordFile, PASSWORD, { mode: 0o600 });
+  await Deno.writeTextFile(configFile, JSON.stringify({ nats, fleetSize }), { mode: 0o600 });
+  const child = stack.use(startDisposable([path, "--config", configFile], logFile));
+  const bus = await connectBus({ servers: [url], name: "bench", auth: natsAuth(nats), tls: { caFile } });
+  stack.defer(() => bus.close());
+  const store = await until("the buckets", async () => {
+    await child.requireRunning();
+    return await openStore({ bus }).catch(() => null);
+  });
+  return { pid: child.pid, bus, store };
+}
+
+interface RunningProgram extends AsyncDisposable {
+  readonly pid: number;
+  /** @throws {Error} with the end of its log if it has exited */
+  requireRunning(): Promise<void>;
+}
+
+export function startDisposable(command: readonly string[], logFile: string): RunningProgram {
+  const child = startChild({ command, logFile });
+  return {
+    pid: child.pid,
+    async requireRunning() {
+      if (!child.hasEnded) return;
+      throw new Error(`Cannot run ${command[0]}: ${(await Deno.readTextFile(logFile)).trim().slice(-500)}`);
+    },
+    async [Symbol.asyncDispose]() {
+      child.kill("SIGKILL");
+      await child.ended;
+    },
+  };
+}
+
+export async function registerDevices({ store }: Operator, size: number): Promise<void> {
+  const spec = { groups: RELEASE.spec.allowedGroups };
+  await forEachInTurn(deviceIds(size), (name) => store.create("Device", { name, labels: {}, spec }));
+}
+
+export async function untilOnline({ store }: Operator, size: number): Promise<void> {
+  await forEachInTurn(
+    deviceIds(size),
+    (name) =>
+      until(
+        `${name} to be online`,
+        async () => (await store.get("Device", name).catch(() => null))?.status?.liveness === "Online",
+      ),
+  );
+}
+
+/** Creates a release and resolves when its status counts every device as current. */
+export async function releaseToAll(
+  { store }: Operator,
+  size: number,
+  hosts: readonly LineServer[] = [],
+): Promise<void> {
+  const { metadata: { name }, spec } = RELEASE;
+  await store.create("AgentRelease", { name, labels: {}, spec });
+  await until("the release to be counted", async () => {
+    // Throws if a host has ended.
+    for (const { pid } of hosts) memoryOf(pid);
+    // An overloaded server may not answer in time.
+    const status = (await store.get("AgentRelease", name).catch(() => null))?.status;
+    if (status?.lastError !== undefined) throw new Error(`Cannot upgrade every device: ${status.lastError}`);
+    return status?.current === size;
+  });
+}
+
+/** Runs a program of this folder that opens many connections. */
+export function startHost(name: string, caFile: string, args: readonly string[]): LineServer {
+  // Each connection parses the whole trust store, so it holds one certificate.
+  const trust = ["DENO_TLS_CA_STORE=system", `SSL_CERT_FILE=${caFile}`, "SSL_CERT_DIR="];
+  const program = fileURLToPath(new URL(name, import.meta.url));
+  return startLineServer("env", [...trust, Deno.execPath(), "run", "--allow-all", HOST_V8_FLAGS, program, ...args]);
+}
+
+/** Resolves when every device is up. */
+export async function startHosts(
+  stack: AsyncDisposableStack,
+  { caFile, server, url }: Broker,
+  kind: "agents" | "bare",
+  { heartbeatS, size }: FleetRun,
+): Promise<LineServer[]> {
+  const root = `${server.directory}/root`;
+  for (const path of [managedPaths(root).binariesDirectory, `${root}/var`, `${root}/boot/firmware`]) {
+    await Deno.mkdir(path, { recursive: true });
+  }
+  const hosts: LineServer[] = [];
+  for (let first = 0; first < size; first += DEVICES_PER_HOST) {
+    const count = Math.min(DEVICES_PER_HOST, size - first);
+    hosts.push(
+      stack.use(startHost("device_host.ts", caFile, [kind, url, root, `${first}`, `${count}`, `${heartbeatS}`])),
+    );
+  }
+  await Promise.all(hosts.map((host) => host.readLine()));
+  return hosts;
+}
+
+/** @throws {Error} if a host has ended */
+export async function areWatchesCurrent(hosts: readonly LineServer[]): Promise<boolean> {
+  const behind = await Promise.all(hosts.map((host) => host.writeLine("behind").then(() => host.readLine())));
+  return behind.every((count) => count === "0");
+}
+
+/** How often the agents have logged each warning since the last call. */
+export async function takeWarnings(hosts: readonly LineServer[]): Promise<Map<string, number>> {
+  const warnings = new Map<string, number>();
+  for (const host of hosts) {
+    await host.writeLine("warnings");
+    const counted: [string, number][] = JSON.parse(await host.readLine());
+    for (const [message, count] of counted) warnings.set(message, (warnings.get(message) ?? 0) + count);
+  }
+  return warnings;
+}

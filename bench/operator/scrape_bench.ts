@@ -1,0 +1,11 @@
+/**
+ * How long an operator of the largest fleet takes to answer a scrape.
+ *
+ * @module
+ */
+import { measureOperator } from "./support/measure_operator.ts";
+
+await measureOperator("scrape_run.ts", [
+  { figure: "scrape-100k", unit: "ms", maxOurs: 50 },
+  { figure: "scrape-100k-all-silent", unit: "ms", maxOurs: 50 },
+]);
