@@ -25,7 +25,7 @@ import { addLabel } from "./commands/label.ts";
 import { addNats } from "./commands/nats.ts";
 import { addExport, addImport } from "./commands/move.ts";
 import { addRelease } from "./commands/release.ts";
-import { CommandRunner, type FleetctlOnNats } from "./commands/runner.ts";
+import { CommandRunner, type FleetctlWorld } from "./commands/runner.ts";
 import { addSchedule } from "./commands/schedule.ts";
 import { addStatus } from "./commands/status.ts";
 import { addTask } from "./commands/task.ts";
@@ -86,7 +86,7 @@ ${EXIT_MEANINGS.map(([code, meaning]) => `  ${String(code).padStart(3)}  ${meani
  *
  * @throws the signal's reason if it interrupts a command, and any error that is a bug, for the caller to report
  */
-export async function runFleetctl(argv: readonly string[], world: FleetctlOnNats): Promise<ExitCode> {
+export async function runFleetctl(argv: readonly string[], world: FleetctlWorld): Promise<ExitCode> {
   const root = new Command("fleetctl");
   const runner = new CommandRunner(world, () => connectionFlags(root));
   try {

@@ -24,7 +24,7 @@ import { type PlacedProblem, readManifest, repeatedInputs } from "../manifest/re
 import { indented } from "../render/description.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import { collect, outputOption, type OutputOptions } from "./arguments.ts";
-import type { CommandContext, CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 
@@ -61,7 +61,7 @@ export function addApply(root: Command, runner: CommandRunner): void {
 /** @throws {FleetError} `E_MANIFEST`, after printing the problems */
 export async function readManifests(
   names: readonly string[],
-  world: Pick<FleetctlOnNats, "listInputs" | "readInput" | "terminal">,
+  world: Pick<FleetctlWorld, "listInputs" | "readInput" | "terminal">,
 ): Promise<ManifestInput[]> {
   const files = await Promise.all(names.map(async (name) => await world.listInputs?.(name) ?? [name]));
   const manifests = [];

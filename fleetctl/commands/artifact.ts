@@ -23,7 +23,7 @@ import {
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Report, withProgress } from "../render/terminal.ts";
 import { checked, outputOption, type OutputOptions } from "./arguments.ts";
-import type { CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const HELP = `
 Examples:
@@ -126,7 +126,7 @@ function destination(push: Command, text: string): OciReference {
   return reference;
 }
 
-async function pushCommand(options: PushOptions, { terminal, environment, signal }: FleetctlOnNats): Promise<ExitCode> {
+async function pushCommand(options: PushOptions, { terminal, environment, signal }: FleetctlWorld): Promise<ExitCode> {
   const { reference, agentVersion: version, arch = [], force = false, output } = options;
   const files = await withProgress(terminal, "reading", () => Promise.all(options.files.map(readPushFile)));
   const plan = pushPlan(files, version, arch);
@@ -162,7 +162,7 @@ function pushedJson({ reference, version, plan, result: { digest, unchanged, sen
 
 async function inspectCommand(
   { reference, registryCaFile, output }: InspectOptions,
-  { terminal, environment, signal }: FleetctlOnNats,
+  { terminal, environment, signal }: FleetctlWorld,
 ): Promise<ExitCode> {
   const parsed = parseOciReference(reference);
   // Ignore any login in the environment: devices have none, and this must see what they see.

@@ -11,7 +11,7 @@ import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { createLogger } from "../../lib/log.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, plainPaint } from "../render/terminal.ts";
-import type { CommandContext, CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const HELP = `
 It listens on 127.0.0.1 until you press Ctrl-C. Its buttons run fleetctl with your login, so keep
@@ -21,7 +21,7 @@ Examples:
   fleetctl dashboard
   fleetctl dashboard --port 8471  a fixed port, for 'ssh -L 8471:127.0.0.1:8471'`;
 
-type Fleetctl = (argv: readonly string[], world: FleetctlOnNats) => Promise<ExitCode>;
+type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitCode>;
 
 /** @param fleetctl Runs the command line behind a button */
 export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fleetctl): void {
@@ -53,7 +53,7 @@ function parsePort(text: string): number {
   throw new InvalidArgumentError("Expected a number from 0 to 65535.");
 }
 
-function commandsOf(fleetctl: Fleetctl, world: FleetctlOnNats, fleet: FleetAccess): RunCommand {
+function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess): RunCommand {
   return async ({ argv, devices, stdin }) => {
     let text = "";
     const out = async (more: string) => void (text += more);

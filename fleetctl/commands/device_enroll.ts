@@ -21,7 +21,7 @@ import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
 import { checkedName } from "./arguments.ts";
 import { folderOption } from "./nats_init.ts";
-import type { CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const HELP = `
 Examples:
@@ -73,7 +73,7 @@ export function addEnroll(device: Command, runner: CommandRunner): void {
     );
 }
 
-async function enrollCommand(options: EnrollOptions, world: FleetctlOnNats): Promise<ExitCode> {
+async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Promise<ExitCode> {
   const { deviceId, zitadelTokenFile, readmit } = options;
   const control = new Folder(options.dir);
   const plan = readPlan(control);
@@ -109,7 +109,7 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlOnNats): Pro
   return EXIT.ok;
 }
 
-async function passwordLogin(options: EnrollOptions, out: Folder, world: FleetctlOnNats): Promise<Login> {
+async function passwordLogin(options: EnrollOptions, out: Folder, world: FleetctlWorld): Promise<Login> {
   const { deviceId, dir, readmit } = options;
   const known = readmit === undefined ? undefined : writtenSecret(await world.readInput(readmit)).trim();
   if (known !== undefined && !/^[0-9a-f]{64}$/.test(known)) {
@@ -159,7 +159,7 @@ async function addPassword(control: Folder, deviceId: string, known: string | un
 async function keyLogin(
   options: EnrollOptions & { issuer: string; projectId: string },
   out: Folder,
-  world: FleetctlOnNats,
+  world: FleetctlWorld,
 ): Promise<Login> {
   const { deviceId, issuer, projectId, newKey = false, zitadelTokenFile } = options;
   const flags = ["--zitadel-key", KEY_FILE, "--zitadel-url", issuer, "--zitadel-project", projectId];

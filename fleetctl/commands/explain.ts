@@ -10,7 +10,7 @@ import { constraintsOf } from "../../fleet/display/constraints.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { kindOf, suggestion, withoutApiGroup } from "./arguments.ts";
-import type { CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const HELP = `
 It needs no connection.
@@ -56,7 +56,7 @@ function findField(command: Command, text: string): ExplainOptions {
   return { kind, path, schema };
 }
 
-async function explainCommand(options: ExplainOptions, { terminal }: FleetctlOnNats): Promise<ExitCode> {
+async function explainCommand(options: ExplainOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const { kind, path, schema, recursive } = options;
   const width = Math.min(terminal.width ?? TEXT_COLUMNS, TEXT_COLUMNS);
   const fields = recursive

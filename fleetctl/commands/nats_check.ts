@@ -22,7 +22,7 @@ import { serverUrls } from "../nats/plan.ts";
 import { serverConfig } from "../nats/server_config.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { folderOption } from "./nats_init.ts";
-import type { CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const CHECK_HELP = `
 Examples:
@@ -43,7 +43,7 @@ interface CheckOptions {
   readonly timeout?: number;
 }
 
-async function checkCommand(options: CheckOptions, { terminal }: FleetctlOnNats): Promise<ExitCode> {
+async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const folder = new Folder(options.dir);
   const plan = readPlan(folder);
   // The servers of a cluster differ only in settings that are not compared.

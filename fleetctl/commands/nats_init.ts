@@ -10,7 +10,7 @@ import { kebab } from "../../fleet/display/format.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { collect } from "./arguments.ts";
-import type { CommandRunner, FleetctlOnNats } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "./runner.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import {
@@ -87,7 +87,7 @@ export function addInit(nats: Command, runner: CommandRunner): void {
     .action((options) => runner.standalone(initCommand, options));
 }
 
-async function initCommand(options: InitOptions, world: FleetctlOnNats): Promise<ExitCode> {
+async function initCommand(options: InitOptions, world: FleetctlWorld): Promise<ExitCode> {
   const site = await siteFiles(options, world);
   const change = (folder: Folder) => initialize(folder, options, site, Date.now());
   // Bad input must not leave a new folder behind.
@@ -173,7 +173,7 @@ interface SiteFiles {
 }
 
 /** Reads each file once, because it may be a pipe. */
-async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlOnNats): Promise<SiteFiles> {
+async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<SiteFiles> {
   const read = async (file: string) => writtenText(await world.readInput(file));
   // Only the certificates: this file goes to every device, and the source may also hold a key.
   const ca = tlsCa === undefined ? undefined : certificatesIn(await read(tlsCa)).join("");

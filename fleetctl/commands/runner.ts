@@ -28,7 +28,7 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 
 /** Everything outside the process that `fleetctl` touches. */
-export interface FleetctlOnNats {
+export interface FleetctlWorld {
   readonly terminal: Terminal;
   /** The output of `--version`. */
   readonly version: string;
@@ -53,7 +53,7 @@ export interface CommandContext {
 type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
 
 export class CommandRunner {
-  readonly world: FleetctlOnNats;
+  readonly world: FleetctlWorld;
   readonly #flags: () => ConnectionFlags;
   exitCode: ExitCode = EXIT.ok;
   /** The running command and its manifests, for the history. */
@@ -61,18 +61,18 @@ export class CommandRunner {
   /** Kept so that an error can name the servers and the login. */
   settings: ConnectionSettings | undefined;
 
-  constructor(world: FleetctlOnNats, flags: () => ConnectionFlags) {
+  constructor(world: FleetctlWorld, flags: () => ConnectionFlags) {
     this.world = world;
     this.#flags = flags;
   }
 
   /** A runner with the same connection options, in a changed world. */
-  with(changes: Partial<FleetctlOnNats>): CommandRunner {
+  with(changes: Partial<FleetctlWorld>): CommandRunner {
     return new CommandRunner({ ...this.world, ...changes }, this.#flags);
   }
 
   /** Runs a command that does not need NATS. */
-  async standalone<Options>(command: Action<Options, FleetctlOnNats>, options: NoInfer<Options>): Promise<void> {
+  async standalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
     this.exitCode = await this.interruptible(() => command(options, this.world, this.world.signal));
   }
 

@@ -2,10 +2,10 @@ import { assertEquals } from "@std/assert";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { memoryWorld } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import type { FleetctlOnNats } from "../commands/runner.ts";
+import type { FleetctlWorld } from "../commands/runner.ts";
 import { runFleetctl } from "../run_fleetctl.ts";
 
-async function offered(line: string, changes: Partial<FleetctlOnNats> = {}): Promise<string> {
+async function offered(line: string, changes: Partial<FleetctlWorld> = {}): Promise<string> {
   const fleet = await MemoryFleet.open();
   await fleet.device("d1", ["edge"], undefined, { site: "lab" });
   await fleet.device("d2", ["edge"], undefined, { site: "hall" });

@@ -4,7 +4,7 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import type { FleetctlOnNats } from "../../fleetctl/commands/runner.ts";
+import type { FleetctlWorld } from "../../fleetctl/commands/runner.ts";
 import { EXIT } from "../../fleetctl/errors.ts";
 import type { Terminal } from "../../fleetctl/render/terminal.ts";
 import { runFleetctl } from "../../fleetctl/run_fleetctl.ts";
@@ -12,7 +12,7 @@ import { MemoryFleet } from "./memory_fleet.ts";
 import { MemoryTerminal } from "../fakes/memory_terminal.ts";
 
 /** Runs a line, split at spaces, against a fleet that stays open afterwards. */
-export async function runLine(fleet: MemoryFleet, line: string, changes: Partial<FleetctlOnNats> = {}) {
+export async function runLine(fleet: MemoryFleet, line: string, changes: Partial<FleetctlWorld> = {}) {
   const terminal = new MemoryTerminal();
   const code = await runFleetctl(line.split(" ").filter(Boolean), memoryWorld(fleet, terminal, changes));
   return { code: code as number, out: terminal.stdout, err: terminal.stderr };
@@ -21,8 +21,8 @@ export async function runLine(fleet: MemoryFleet, line: string, changes: Partial
 export function memoryWorld(
   fleet: MemoryFleet,
   terminal: Terminal,
-  changes: Partial<FleetctlOnNats> = {},
-): FleetctlOnNats {
+  changes: Partial<FleetctlWorld> = {},
+): FleetctlWorld {
   return {
     terminal,
     version: "1.2.3",
