@@ -20,7 +20,7 @@ export const DEFAULT_CACHE_DIR: string = join(REPOSITORY_ROOT, ".tools", "bundle
 
 /** What {@link bundleProgram} takes. */
 export interface BundleOptions {
-  /** The name that the cached bundle is kept under; one bundle per name is kept. */
+  /** The name that the cached bundle is kept under; one bundle per name and entry point is kept. */
   readonly name: string;
   /** The entry point, relative to the root of the repository, or absolute. */
   readonly entryPoint: string;
@@ -32,7 +32,6 @@ export interface BundleOptions {
 
 interface CachedBundle {
   readonly bundler: string;
-  readonly entryPoint: string;
   /** SHA-256 by absolute path of every file that went in, the configuration and the lock file among them. */
   readonly sources: Readonly<Record<string, string>>;
   readonly bundle: string;
@@ -70,21 +69,24 @@ async function bundleOrReuse(options: BundleOptions): Promise<string> {
   const bundlerPath = options.bundlerPath ?? Deno.execPath();
   const entryPoint = resolve(REPOSITORY_ROOT, options.entryPoint);
   const cacheDir = options.cacheDir ?? DEFAULT_CACHE_DIR;
-  const cachePath = join(cacheDir, `${options.name}.json`);
+  // Worktrees may share a cache, and must not evict each other's bundles.
+  const place = createHash("sha256").update(entryPoint).digest("hex").slice(0, 8);
+  const cachePath = join(cacheDir, `${options.name}-${place}.json`);
   const bundler = `deno ${Deno.version.deno} ${bundlerPath}`;
 
+  // Of the processes that want a bundle at the same time, one makes it and the others wait.
+  await Deno.mkdir(cacheDir, { recursive: true });
+  using lock = await Deno.open(`${cachePath}.lock`, { create: true, write: true });
+  await lock.lock(true);
   const cached = await readCache(cachePath);
-  if (
-    cached !== null && cached.bundler === bundler && cached.entryPoint === entryPoint &&
-    await isUnchanged(cached.sources)
-  ) return cached.bundle;
+  if (cached !== null && cached.bundler === bundler && isUnchanged(cached.sources)) return cached.bundle;
 
   for (let attempt = 1;; attempt++) {
-    const sources = await digestAll(await sourcesOf(bundlerPath, entryPoint));
+    const sources = digestAll(await sourcesOf(bundlerPath, entryPoint));
     const bundle = await runBundler(bundlerPath, entryPoint, cacheDir);
     // A source that was saved meanwhile may or may not be in the bundle; such a bundle must not be kept.
-    const settled = await isUnchanged(sources);
-    if (settled) await writeCache(cachePath, { bundler, entryPoint, sources, bundle });
+    const settled = isUnchanged(sources);
+    if (settled) await writeCache(cachePath, { bundler, sources, bundle });
     if (settled || attempt >= CHANGED_SOURCE_RETRIES) return bundle;
   }
 }
@@ -99,7 +101,6 @@ async function sourcesOf(bundlerPath: string, entryPoint: string): Promise<strin
 }
 
 async function runBundler(bundlerPath: string, entryPoint: string, cacheDir: string): Promise<string> {
-  await Deno.mkdir(cacheDir, { recursive: true });
   const outDir = await Deno.makeTempDir({ dir: cacheDir, prefix: "bundling-" });
   try {
     const out = join(outDir, "bundle.js");
@@ -135,19 +136,17 @@ function configPath(): string {
   return join(REPOSITORY_ROOT, "deno.json");
 }
 
-async function digestAll(paths: readonly string[]): Promise<Record<string, string>> {
-  const entries = await Promise.all(paths.map(async (path) => [path, await digestOf(path)] as const));
-  return Object.fromEntries(entries);
+function digestAll(paths: readonly string[]): Record<string, string> {
+  return Object.fromEntries(paths.map((path) => [path, digestOf(path)]));
 }
 
-async function isUnchanged(sources: Readonly<Record<string, string>>): Promise<boolean> {
-  const now = await digestAll(Object.keys(sources));
-  return Object.entries(sources).every(([path, digest]) => now[path] === digest);
+function isUnchanged(sources: Readonly<Record<string, string>>): boolean {
+  return Object.entries(sources).every(([path, digest]) => digestOf(path) === digest);
 }
 
-async function digestOf(path: string): Promise<string> {
+function digestOf(path: string): string {
   try {
-    return createHash("sha256").update(await Deno.readFile(path)).digest("hex");
+    return createHash("sha256").update(Deno.readFileSync(path)).digest("hex");
   } catch (error) {
     if (error instanceof Deno.errors.NotFound) return "missing";
     throw error;

@@ -5,6 +5,9 @@
  */
 
 const POLL_INTERVAL_MS = 10;
+/** A long wait polls less often, so that it leaves the processor to what it waits for. */
+const PAUSE_SHARE = 0.1;
+const PAUSE_MAX_MS = 100;
 
 /**
  * Polls until a condition gives a value other than `false`, `null` and `undefined`.
@@ -12,22 +15,24 @@ const POLL_INTERVAL_MS = 10;
  * @param what What is waited for, for the message
  * @param condition Asked again and again; what it throws ends the wait
  * @param timeoutMs How long, at most
- * @param intervalMs The polling interval; raise it for an expensive check. Default 10
+ * @param intervalMs A fixed pause between checks, for an expensive check or a brief state. Default 10, rising to 100
  * @throws {Error} when the time is over
  */
 export async function waitUntil<T>(
   what: string,
   condition: () => T | Promise<T>,
   timeoutMs = 15_000,
-  intervalMs = POLL_INTERVAL_MS,
+  intervalMs?: number,
 ): Promise<Exclude<T, false | null | undefined>> {
-  const endMs = performance.now() + timeoutMs;
+  const startMs = performance.now();
   while (true) {
     const value = await condition();
     if (value !== false && value !== null && value !== undefined) {
       return value as Exclude<T, false | null | undefined>;
     }
-    if (performance.now() > endMs) throw new Error(`Cannot wait for ${what}: not within ${timeoutMs} ms`);
-    await new Promise((resolve) => setTimeout(resolve, intervalMs));
+    const waitedMs = performance.now() - startMs;
+    if (waitedMs > timeoutMs) throw new Error(`Cannot wait for ${what}: not within ${timeoutMs} ms`);
+    const pauseMs = intervalMs ?? Math.max(POLL_INTERVAL_MS, Math.min(waitedMs * PAUSE_SHARE, PAUSE_MAX_MS));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
 }
