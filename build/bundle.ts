@@ -15,12 +15,17 @@ export const REPOSITORY_ROOT: string = resolve(dirname(fileURLToPath(import.meta
 /** Whether this is the demo in the npm package, which has no sources but the programs' bundles beside it. */
 export const IS_PACKAGED: boolean = import.meta.url.endsWith(".js");
 
-/** Where bundles are kept unless the caller says otherwise. */
-export const DEFAULT_CACHE_DIR: string = join(REPOSITORY_ROOT, ".tools", "bundles");
+/** Where bundles are kept unless the caller says otherwise. Worktrees that share `.tools` have a folder each. */
+export const DEFAULT_CACHE_DIR: string = join(
+  REPOSITORY_ROOT,
+  ".tools",
+  "bundles",
+  createHash("sha256").update(REPOSITORY_ROOT).digest("hex").slice(0, 8),
+);
 
 /** What {@link bundleProgram} takes. */
 export interface BundleOptions {
-  /** The name that the cached bundle is kept under; one bundle per name and entry point is kept. */
+  /** The name that the cached bundle is kept under; one bundle per name is kept. */
   readonly name: string;
   /** The entry point, relative to the root of the repository, or absolute. */
   readonly entryPoint: string;
@@ -32,6 +37,7 @@ export interface BundleOptions {
 
 interface CachedBundle {
   readonly bundler: string;
+  readonly entryPoint: string;
   /** SHA-256 by absolute path of every file that went in, the configuration and the lock file among them. */
   readonly sources: Readonly<Record<string, string>>;
   readonly bundle: string;
@@ -69,9 +75,7 @@ async function bundleOrReuse(options: BundleOptions): Promise<string> {
   const bundlerPath = options.bundlerPath ?? Deno.execPath();
   const entryPoint = resolve(REPOSITORY_ROOT, options.entryPoint);
   const cacheDir = options.cacheDir ?? DEFAULT_CACHE_DIR;
-  // Worktrees may share a cache, and must not evict each other's bundles.
-  const place = createHash("sha256").update(entryPoint).digest("hex").slice(0, 8);
-  const cachePath = join(cacheDir, `${options.name}-${place}.json`);
+  const cachePath = join(cacheDir, `${options.name}.json`);
   const bundler = `deno ${Deno.version.deno} ${bundlerPath}`;
 
   // Of the processes that want a bundle at the same time, one makes it and the others wait.
@@ -79,14 +83,16 @@ async function bundleOrReuse(options: BundleOptions): Promise<string> {
   using lock = await Deno.open(`${cachePath}.lock`, { create: true, write: true });
   await lock.lock(true);
   const cached = await readCache(cachePath);
-  if (cached !== null && cached.bundler === bundler && isUnchanged(cached.sources)) return cached.bundle;
+  if (
+    cached !== null && cached.bundler === bundler && cached.entryPoint === entryPoint && isUnchanged(cached.sources)
+  ) return cached.bundle;
 
   for (let attempt = 1;; attempt++) {
     const sources = digestAll(await sourcesOf(bundlerPath, entryPoint));
     const bundle = await runBundler(bundlerPath, entryPoint, cacheDir);
     // A source that was saved meanwhile may or may not be in the bundle; such a bundle must not be kept.
     const settled = isUnchanged(sources);
-    if (settled) await writeCache(cachePath, { bundler, sources, bundle });
+    if (settled) await writeCache(cachePath, { bundler, entryPoint, sources, bundle });
     if (settled || attempt >= CHANGED_SOURCE_RETRIES) return bundle;
   }
 }

@@ -77,11 +77,10 @@ Deno.test("buildScript() makes several versions from one bundle, each the same b
     const build = (version: string, file: string) =>
       buildScript({ program: FIXTURE, version, outPath: join(dir, file), cacheDir: dir });
     const first = await build("1.0.0", "a");
-    const cache = [...Deno.readDirSync(dir)].find(({ name }) => /^fixture-.*\.json$/.test(name))?.name ?? "no cache";
-    const cacheWritten = (await Deno.stat(join(dir, cache))).mtime?.getTime();
+    const cacheWritten = (await Deno.stat(join(dir, "fixture.json"))).mtime?.getTime();
     const second = await build("2.0.0-rc.1+build.5", "b");
     const again = await build("1.0.0", "c");
-    assertEquals((await Deno.stat(join(dir, cache))).mtime?.getTime(), cacheWritten);
+    assertEquals((await Deno.stat(join(dir, "fixture.json"))).mtime?.getTime(), cacheWritten);
     assertEquals(again.sha256, first.sha256);
     assertNotEquals(second.sha256, first.sha256);
     assertEquals((await run(second.path)).version, "2.0.0-rc.1+build.5");
@@ -179,7 +178,8 @@ Deno.test("buildScript() refuses what is no version and a program that does not 
     assertLess((await build(FIXTURE, "1".repeat(64))).sizeBytes, 10_000);
     const missing = { ...FIXTURE, name: "missing", entryPoint: "build/fixtures/no_such_program.ts" };
     await assertRejects(() => build(missing, "1.0.0"), Error, "Cannot bundle");
-    assertEquals([...Deno.readDirSync(dir)].map((entry) => entry.name).sort(), ["fixture.json", "out"]);
+    const left = [...Deno.readDirSync(dir)].map(({ name }) => name).filter((name) => !name.endsWith(".lock"));
+    assertEquals(left.sort(), ["fixture.json", "out"]);
   });
 });
 
