@@ -6,39 +6,59 @@
  */
 import { decodeError, type Decoder, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
+import { HEARTBEAT_INTERVAL_MS, NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS } from "../contracts/limits.ts";
+import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
 import {
-  CONTAINER_LOG_MAX_BYTES,
-  CONTAINER_LOG_MIN_BYTES,
-  CONTAINER_PROVEN_MS,
-  DRAIN_MUTATION_TIMEOUT_MS,
-  FETCHED_IMAGES_MAX,
-  HEARTBEAT_INTERVAL_MS,
-  INTENT_RECHECK_MS,
-  LOOP_STALL_MS,
-  NATS_CONNECT_TIMEOUT_MS,
   NATS_PING_INTERVAL_MS,
   NATS_RECONNECT_MAX_MS,
   NATS_RECONNECT_MIN_MS,
   NATS_REQUEST_TIMEOUT_MS,
-  NATS_RETRY_WINDOW_MS,
-  STARTUP_RETRY_MS,
-  STATUS_REREAD_MS,
-  UNUSED_IMAGES_KEPT,
-  UPDATER_AWAY_AFTER_MS,
-  UPDATER_POLL_ACTIVE_MS,
-  UPDATER_POLL_IDLE_MS,
+  natsSecretFiles,
+  type NatsSettings,
+  natsSettings,
   WATCH_HEARTBEAT_MS,
-  WORKLOAD_RESYNC_MS,
-  WORKLOAD_RETRY_MAX_MS,
-  WORKLOAD_RETRY_MIN_MS,
-} from "../contracts/limits.ts";
-import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
-import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
+} from "../lib/bus/nats_settings.ts";
 import { type Bounds, boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { type IdentitySettings, identitySettings } from "../lib/identity/identity_settings.ts";
 import { parseServiceKey } from "../lib/identity/service_key.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
+
+/** Interval between polls of the updater's transaction while one is active, in ms. */
+export const UPDATER_POLL_ACTIVE_MS = 500;
+/** Interval between polls of the updater's transaction otherwise, in ms. */
+export const UPDATER_POLL_IDLE_MS = 5_000;
+/** Retry interval of a startup step that is waiting for its environment, in ms. */
+export const STARTUP_RETRY_MS = 1_000;
+/** Interval between checks of a deferred intent, in ms; a change in the updater's state triggers one sooner. */
+export const INTENT_RECHECK_MS = 15_000;
+/** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
+export const UPDATER_AWAY_AFTER_MS = 15_000;
+/** Age at which the agent rereads its published status from the bucket, in ms. */
+export const STATUS_REREAD_MS = 10 * 60_000;
+/** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
+export const LOOP_STALL_MS = 2 * 60_000;
+/** How long a drain waits for the mutation in progress, in ms. */
+export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
+/** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */
+export const WORKLOAD_RESYNC_MS = 60_000;
+/**
+ * How long a new container must run before its predecessor is removed, in ms. A drain waits for this in addition to the
+ * longest container stop.
+ */
+export const CONTAINER_PROVEN_MS = 5_000;
+/** Initial delay before retrying a failed container, in ms. */
+export const WORKLOAD_RETRY_MIN_MS = 2_000;
+/** Maximum delay before retrying a failed container, in ms. */
+export const WORKLOAD_RETRY_MAX_MS = 5 * 60_000;
+/** Maximum size of a container's log file, in bytes: a few days of output from a quiet program. */
+export const CONTAINER_LOG_MAX_BYTES = 10 * 1_024 * 1_024;
+/** Smallest configurable container log size, in bytes: enough for an error and its stack trace. */
+const CONTAINER_LOG_MIN_BYTES = 64 * 1_024;
+/** Number of unused images pulled by the agent that are kept for rollback. */
+export const UNUSED_IMAGES_KEPT = 2;
+/** Fetched images that the agent remembers. */
+export const FETCHED_IMAGES_MAX = 1_024;
 
 const podman = object({
   enabled: flag,

@@ -8,13 +8,6 @@ import type { AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import { canonicalJson } from "../contracts/canonical_json.ts";
 import { decodeBytes } from "../contracts/codec.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import {
-  DRAIN_FLUSH_TIMEOUT_MS,
-  DRAIN_PUBLISH_TIMEOUT_MS,
-  DRAIN_RECORD_TIMEOUT_MS,
-  DRAIN_STATUS_TIMEOUT_MS,
-  LAST_DRAIN_MAX_BYTES,
-} from "../contracts/limits.ts";
 import type { TransactionView } from "../contracts/updater_protocol.ts";
 import type { Bus } from "../lib/bus/port.ts";
 import { type Clock, withDeadline } from "../lib/deadline.ts";
@@ -26,6 +19,17 @@ import type { OwnDocument } from "./reporting/own_document.ts";
 import { LAST_DRAIN_SCHEMA, type LastDrain, lastDrain, stoppingStatus } from "./upgrade/agent_rules.ts";
 import type { UpdaterClient } from "./upgrade/updater_client.ts";
 import type { MutationGate } from "./workloads/mutation_gate.ts";
+
+/** Maximum size of `last-drain.json`, in bytes. */
+export const LAST_DRAIN_MAX_BYTES = 4 * 1_024;
+/** How long a drain waits for the updater's status, in ms. */
+export const DRAIN_STATUS_TIMEOUT_MS = 3_000;
+/** How long a drain waits for the acknowledgement of `stopping`, in ms. */
+export const DRAIN_PUBLISH_TIMEOUT_MS = 5_000;
+/** How long a drain waits for `last-drain.json` to be durable, in ms. */
+export const DRAIN_RECORD_TIMEOUT_MS = 2_000;
+/** How long a drain waits to flush the NATS connection, in ms. */
+export const DRAIN_FLUSH_TIMEOUT_MS = 2_000;
 
 interface DrainOptions {
   readonly deviceId: string;

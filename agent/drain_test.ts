@@ -1,22 +1,21 @@
 import { assertEquals, assertLess } from "@std/assert";
 import { type AgentUpgradeStatus, agentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../contracts/buckets.ts";
+import { SERVICE_STOP_TIMEOUT_MS, STATUS_MAX_BYTES } from "../contracts/limits.ts";
+import { silentLogger } from "../lib/log.ts";
+import { FakeDevice } from "../testing/agent/upgrade_loop.ts";
+import { FakeNotifier } from "../testing/fakes/fake_notifier.ts";
+import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../testing/samples/agent_samples.ts";
+import { DRAIN_MUTATION_TIMEOUT_MS } from "./config.ts";
 import {
-  DRAIN_CLOSE_TIMEOUT_MS,
+  drain,
   DRAIN_FLUSH_TIMEOUT_MS,
-  DRAIN_MUTATION_TIMEOUT_MS,
   DRAIN_PUBLISH_TIMEOUT_MS,
   DRAIN_RECORD_TIMEOUT_MS,
   DRAIN_STATUS_TIMEOUT_MS,
-  SERVICE_STOP_TIMEOUT_MS,
-  STATUS_MAX_BYTES,
-} from "../contracts/limits.ts";
-import { silentLogger } from "../lib/log.ts";
-import { FakeDevice } from "../testing/agent/upgrade_loop.ts";
-import { attemptOf, DEVICE_ID, statusOf, uuidOf } from "../testing/samples/agent_samples.ts";
-import { FakeNotifier } from "../testing/fakes/fake_notifier.ts";
-import { drain } from "./drain.ts";
+} from "./drain.ts";
 import { OwnDocument } from "./reporting/own_document.ts";
+import { DRAIN_CLOSE_TIMEOUT_MS } from "./run_agent.ts";
 import type { LastDrain } from "./upgrade/agent_rules.ts";
 import { MutationGate } from "./workloads/mutation_gate.ts";
 

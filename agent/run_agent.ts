@@ -4,7 +4,6 @@
  * @module
  */
 import { errorText } from "../contracts/errors.ts";
-import { DRAIN_CLOSE_TIMEOUT_MS } from "../contracts/limits.ts";
 import { aborted } from "../lib/async.ts";
 import type { Bus } from "../lib/bus/port.ts";
 import { withDeadline } from "../lib/deadline.ts";
@@ -15,6 +14,9 @@ import type { AgentPorts, Session } from "./session.ts";
 import { ReadinessReporter, StartupError, startupErrorOf } from "./startup/readiness.ts";
 import { runStartup, takeLock } from "./startup/run_startup.ts";
 import { feedWatchdog } from "./watchdog.ts";
+
+/** How long a drain waits for loops and connections to end, in ms. */
+export const DRAIN_CLOSE_TIMEOUT_MS = 3_000;
 
 interface AgentOptions {
   readonly config: AgentConfig;

@@ -5,7 +5,7 @@
  */
 import { BUCKETS } from "../contracts/buckets.ts";
 import { errorText, FleetError } from "../contracts/errors.ts";
-import { ARTIFACT_MAX_BYTES, UNUSED_IMAGES_KEPT } from "../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
 import type { Bus, BusStatus } from "../lib/bus/port.ts";
 import type { Clock } from "../lib/deadline.ts";
 import type { FileSystem } from "../lib/durable/file_system.ts";
@@ -13,7 +13,7 @@ import type { ProcessLock } from "../lib/durable/process_lock.ts";
 import type { Logger } from "../lib/log.ts";
 import { digestFile } from "../lib/sha256_stream.ts";
 import type { Notifier } from "../lib/systemd/notify.ts";
-import type { AgentConfig } from "./config.ts";
+import { type AgentConfig, UNUSED_IMAGES_KEPT } from "./config.ts";
 import { exposedBinds } from "./podman/exposed_binds.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { Blockers } from "./reporting/blockers.ts";

@@ -1,4 +1,14 @@
 import { assert, assertEquals, assertLess } from "@std/assert";
+import {
+  DRAIN_MUTATION_TIMEOUT_MS,
+  LOOP_STALL_MS,
+  WORKLOAD_RESYNC_MS,
+  WORKLOAD_RETRY_MAX_MS,
+  WORKLOAD_RETRY_MIN_MS,
+} from "../agent/config.ts";
+import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../agent/podman/podman_http.ts";
+import { WORKLOAD_SETTLE_MS } from "../agent/workloads/apply_steps.ts";
+import { RESTART_STABLE_MS } from "../agent/workloads/slot_history.ts";
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { deployment, deploymentFailed, desiredWeb } from "../testing/samples/deployment_documents.ts";
 import { WIRE_SAMPLES } from "../testing/samples/wire_samples.ts";
@@ -18,8 +28,24 @@ import {
   GENERATION_TOKEN,
 } from "./fleet_deployment.ts";
 import { uuid } from "./formats.ts";
+import {
+  BUCKET_HEADERS_MAX_BYTES,
+  CONTAINER_NAME_MAX_CHARS,
+  CONTAINER_STOP_DEFAULT_S,
+  CONTAINER_STOP_MAX_S,
+  DEPLOYMENT_CONTAINERS_MAX,
+  DEPLOYMENT_STATUS_MAX_BYTES,
+  DESIRED_STATE_MAX_BYTES,
+  DETAIL_MAX_CHARS,
+  DEVICE_CONTAINERS_MAX,
+  DEVICE_ID_MAX_CHARS,
+  HEARTBEAT_INTERVAL_MS,
+  RESOURCE_MAX_BYTES,
+  RESOURCE_NAME_MAX_CHARS,
+  SHORT_TEXT_MAX_CHARS,
+  WORKLOAD_MAX_BYTES,
+} from "./limits.ts";
 import { podmanV0 } from "./podman_workload.ts";
-import * as limits from "./limits.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });
@@ -56,36 +82,36 @@ pure("deployment status: strict in every field", () => {
 });
 
 pure("deployment status: the largest fits its bucket, with room for a newer writer's fields", () => {
-  const longest = "A".repeat(limits.SHORT_TEXT_MAX_CHARS);
-  const containers = Array(limits.DEPLOYMENT_CONTAINERS_MAX).fill({
-    name: "c".repeat(limits.CONTAINER_NAME_MAX_CHARS),
+  const longest = "A".repeat(SHORT_TEXT_MAX_CHARS);
+  const containers = Array(DEPLOYMENT_CONTAINERS_MAX).fill({
+    name: "c".repeat(CONTAINER_NAME_MAX_CHARS),
     state: "restarting",
     reason: longest,
   });
   const largest = deploymentStatus({
     ...deploymentFailed,
-    deviceId: "d".repeat(limits.DEVICE_ID_MAX_CHARS),
-    name: "n".repeat(limits.RESOURCE_NAME_MAX_CHARS),
+    deviceId: "d".repeat(DEVICE_ID_MAX_CHARS),
+    name: "n".repeat(RESOURCE_NAME_MAX_CHARS),
     generation: Number.MAX_SAFE_INTEGER,
     phase: "progressing",
     reason: longest,
-    error: "\u0001".repeat(limits.DETAIL_MAX_CHARS),
+    error: "\u0001".repeat(DETAIL_MAX_CHARS),
     containers,
   }, "");
-  assertLess(sizeBytes(largest), limits.DEPLOYMENT_STATUS_MAX_BYTES * 0.9);
+  assertLess(sizeBytes(largest), DEPLOYMENT_STATUS_MAX_BYTES * 0.9);
   assertRejected(deploymentStatus, { ...largest, containers: [...containers, containers[0]] }, "containers");
 });
 
 pure("a workload at its limit fits its resource and its entry", () => {
-  const room = limits.WORKLOAD_MAX_BYTES + sizeBytes({ ...desiredWeb, podmanV0: {} });
-  assertLess(room + limits.RESOURCE_NAME_MAX_CHARS, limits.DESIRED_STATE_MAX_BYTES);
-  assertLess(limits.WORKLOAD_MAX_BYTES * 2, limits.RESOURCE_MAX_BYTES + 1);
+  const room = WORKLOAD_MAX_BYTES + sizeBytes({ ...desiredWeb, podmanV0: {} });
+  assertLess(room + RESOURCE_NAME_MAX_CHARS, DESIRED_STATE_MAX_BYTES);
+  assertLess(WORKLOAD_MAX_BYTES * 2, RESOURCE_MAX_BYTES + 1);
 });
 
 pure("deployment statuses of a device: a few on average fit, keys are below the device's", () => {
   const spec = BUCKET_SPECS.find(({ name }) => name === BUCKETS.deploymentStatus);
   assert(spec !== undefined);
-  assertLess(4 * (sizeBytes(deploymentFailed) + limits.BUCKET_HEADERS_MAX_BYTES), spec.bytesPerDevice);
+  assertLess(4 * (sizeBytes(deploymentFailed) + BUCKET_HEADERS_MAX_BYTES), spec.bytesPerDevice);
   const id = uuid(deploymentFailed.deploymentId, "");
   assertEquals([deploymentStatusKey("device-1", id), deploymentStatusFilter("device-1")], [
     `device-1.${id}`,
@@ -94,21 +120,21 @@ pure("deployment statuses of a device: a few on average fit, keys are below the 
 });
 
 pure("limits: a stop and whatever else is one mutation ends before anybody gives up on it", () => {
-  assertLess(limits.CONTAINER_STOP_DEFAULT_S, limits.CONTAINER_STOP_MAX_S + 1);
-  assertLess(limits.CONTAINER_STOP_MAX_S * 1_000, limits.DRAIN_MUTATION_TIMEOUT_MS);
-  assertLess(limits.CONTAINER_STOP_MAX_S * 1_000 + limits.PODMAN_REQUEST_TIMEOUT_MS, limits.LOOP_STALL_MS);
-  assertLess(limits.PODMAN_REQUEST_TIMEOUT_MS, limits.DRAIN_MUTATION_TIMEOUT_MS);
-  assertLess(limits.WORKLOAD_RETRY_MIN_MS, limits.WORKLOAD_RETRY_MAX_MS);
-  assertLess(limits.WORKLOAD_SETTLE_MS, limits.WORKLOAD_RESYNC_MS);
-  assertLess(limits.WORKLOAD_RESYNC_MS, limits.RESTART_STABLE_MS);
+  assertLess(CONTAINER_STOP_DEFAULT_S, CONTAINER_STOP_MAX_S + 1);
+  assertLess(CONTAINER_STOP_MAX_S * 1_000, DRAIN_MUTATION_TIMEOUT_MS);
+  assertLess(CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS, LOOP_STALL_MS);
+  assertLess(PODMAN_REQUEST_TIMEOUT_MS, DRAIN_MUTATION_TIMEOUT_MS);
+  assertLess(WORKLOAD_RETRY_MIN_MS, WORKLOAD_RETRY_MAX_MS);
+  assertLess(WORKLOAD_SETTLE_MS, WORKLOAD_RESYNC_MS);
+  assertLess(WORKLOAD_RESYNC_MS, RESTART_STABLE_MS);
   // The pause that wakes a loop to show that it turns is far below the watchdog's patience.
-  assertLess(limits.HEARTBEAT_INTERVAL_MS, limits.LOOP_STALL_MS);
+  assertLess(HEARTBEAT_INTERVAL_MS, LOOP_STALL_MS);
 });
 
 pure("limits: a list of all containers fits one answer of Podman", () => {
   // What Podman says of one beside its labels, and the labels that a deployment may have.
   const averageBytes = 2 * 1_024 + 4 * 1_024;
-  assertLess(limits.DEVICE_CONTAINERS_MAX * averageBytes, limits.PODMAN_ANSWER_MAX_BYTES);
+  assertLess(DEVICE_CONTAINERS_MAX * averageBytes, PODMAN_ANSWER_MAX_BYTES);
 });
 
 function sample(name: string): Record<string, unknown> {

@@ -1,31 +1,18 @@
 /**
- * Every limit in the system, with its unit and rationale. `limits_test.ts` asserts how they relate, and pins the ones
- * that are part of the upgrade protocol.
+ * The limits of the wire: what decoders and buckets enforce, and the timings on which two programs must agree. A number
+ * that only tunes one program stands beside its use. `tests/architecture/limits_test.ts` asserts how they relate.
  *
  * @module
  */
 
-export * from "./limits_artifacts.ts";
-export * from "./limits_control_plane.ts";
-export * from "./limits_dashboard.ts";
-export * from "./limits_deployments.ts";
-export * from "./limits_findings.ts";
-export * from "./limits_fleetctl.ts";
-export * from "./limits_growth.ts";
-export * from "./limits_identity.ts";
-export * from "./limits_history.ts";
-export * from "./limits_kubernetes.ts";
-export * from "./limits_nats.ts";
-export * from "./limits_rollouts.ts";
-export * from "./limits_system_upgrade.ts";
-export * from "./limits_tasks.ts";
-
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
+const MINUTE_S = 60;
+const DAY_S = 24 * 60 * MINUTE_S;
 const KIB = 1_024;
 const MIB = 1_024 * KIB;
 
-// ---- Artifact transfer ----
+// ---- Artifacts and registries ----
 
 /** Timeout for connecting to the artifact's host, in ms. It does not include waiting for the response. */
 export const HTTPS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
@@ -37,20 +24,27 @@ export const ARTIFACT_MAX_BYTES = 100 * MIB;
 export const ARTIFACT_URL_MAX_CHARS = 2_048;
 /** Free bytes that must remain on the file system of the binaries after an install: room for logs and dpkg. */
 export const INSTALL_RESERVE_BYTES = 64 * MIB;
-/** Consecutive fetch retries without progress before the link counts as down. */
-export const FETCH_RESUMES_MAX = 10;
-/** Upper bound of the first delay before resuming a transfer, in ms. */
-export const FETCH_RESUME_MIN_MS = 500;
-/** Maximum delay before resuming a transfer, in ms: ten of these outlast a router restart. */
-export const FETCH_RESUME_MAX_MS = 15 * SECOND_MS;
-/** Idle time after which a connection counts as broken, in ms. It doubles with each try until the first response. */
-export const FETCH_STALL_TIMEOUT_MS = 30 * SECOND_MS;
-/** Read buffer for a response body, in bytes: the runtime delivers at most 16 KiB today, but may deliver more later. */
-export const FETCH_READ_BYTES = 64 * KIB;
-/** Bytes written to a large file between background syncs, and so roughly what is left for the final one. */
-export const SYNC_BEHIND_BYTES = 8 * MIB;
-/** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */
-export const DIGEST_CHUNK_BYTES: number = MIB;
+/** Size of a block in a block index, in bytes. Part of the format; an agent's index then has 11 KiB. */
+export const DELTA_BLOCK_BYTES = 32 * KIB;
+/** Smallest saving that is worth an index or the search of another binary, in bytes. Script builds are below it. */
+export const DELTA_MIN_BYTES: number = MIB;
+/** Maximum size of an OCI manifest or index, in bytes; an agent's is about 1 KB. */
+export const OCI_MANIFEST_MAX_BYTES: number = MIB;
+/** Manifests that an index may list: one for each platform that a runtime knows of. */
+export const OCI_INDEX_MANIFESTS_MAX = 256;
+/** Layers that a manifest may list before it is refused unread; an agent has one. */
+export const OCI_LAYERS_MAX = 1_024;
+/** Maximum length of a media type, in characters: two names of at most 127 and a slash (RFC 6838, 4.2). */
+export const OCI_MEDIA_TYPE_MAX_CHARS = 255;
+/** Maximum length of a repository's name, in characters, as registries limit it. */
+export const OCI_REPOSITORY_MAX_CHARS = 255;
+/** Maximum length of a tag (OCI Distribution Specification 1.1, Pulling manifests), in characters. */
+export const OCI_TAG_MAX_CHARS = 128;
+/**
+ * Maximum number of failures remembered per device. A failure is never retried while its release exists, so a device at
+ * this limit gets nothing new until some of those releases are deleted.
+ */
+export const NOT_RETRIED_MAX = 64;
 
 // ---- Probe, stop, start ----
 
@@ -58,16 +52,6 @@ export const DIGEST_CHUNK_BYTES: number = MIB;
 export const PROBE_TIMEOUT_MS = 4 * MINUTE_MS;
 /** Maximum probe output, in bytes; more is discarded and fails the probe. */
 export const PROBE_OUTPUT_MAX_BYTES = 64 * KIB;
-/** How long to retry executing a candidate that is still open for writing, in ms: a fork can hold it briefly. */
-export const EXEC_BUSY_RETRY_MS: number = SECOND_MS;
-/** Interval between those retries, in ms. */
-export const EXEC_BUSY_PAUSE_MS = 25;
-/** How long to keep reading a process's output after it exits, in ms: a descendant may hold the pipe forever. */
-export const OUTPUT_GRACE_MS = 500;
-/** How long to wait for a killed process, in ms: only one stuck in the kernel takes longer. */
-export const KILL_GRACE_MS = 2 * SECOND_MS;
-/** Interval between checks of the rest of a process group, in ms. */
-export const PROCESS_POLL_MS = 20;
 /** Maximum number of checks per self-test report. */
 export const PROBE_CHECKS_MAX = 32;
 /** systemd's timeout for stopping the agent (TimeoutStopSec), in ms. */
@@ -78,31 +62,6 @@ export const UPDATER_STOP_BOUND_MS = 65 * SECOND_MS;
 export const SERVICE_START_TIMEOUT_MS = 4 * MINUTE_MS;
 /** The updater's timeout for starting the agent, in ms. */
 export const UPDATER_START_BOUND_MS: number = 4 * MINUTE_MS + 15 * SECOND_MS;
-/** Delay before a service is restarted (RestartSec), in ms. */
-export const SERVICE_RESTART_DELAY_MS = 3 * SECOND_MS;
-/** Size at which the process adapter trims the agent's output, in bytes. */
-export const AGENT_OUTPUT_MAX_BYTES = 4 * MIB;
-/** Bytes of agent output kept after trimming. */
-export const AGENT_OUTPUT_KEPT_BYTES = 64 * KIB;
-/** Interval between checks of the agent output's size, in ms. */
-export const AGENT_OUTPUT_CHECK_MS: number = SECOND_MS;
-/** Bytes searched for the last lines of output: enough for 20 lines in any alphabet. */
-export const OUTPUT_TAIL_BYTES = 32 * KIB;
-/** Interval between liveness checks of an adopted agent, which is not a child of this updater, in ms. */
-export const ADOPTED_POLL_MS = 250;
-/** Maximum size of the process adapter's record of the agent's process, in bytes. */
-export const PROCESS_RECORD_MAX_BYTES = 4 * KIB;
-/**
- * Timeout for a query to the service manager or system log, in ms: both answer within a second unless the machine
- * hangs.
- */
-export const SYSTEM_TOOL_TIMEOUT_MS = 10 * SECOND_MS;
-/** Maximum output of such a query, in bytes: an agent's last lines at the log's maximum line length. */
-export const SYSTEM_TOOL_OUTPUT_MAX_BYTES: number = MIB;
-/** Initial delay before retrying a rollback after an environment fault, in ms. */
-export const ROLLBACK_RETRY_MIN_MS = 5 * SECOND_MS;
-/** Maximum delay before retrying a rollback after an environment fault, in ms. */
-export const ROLLBACK_RETRY_MAX_MS = 5 * MINUTE_MS;
 
 // ---- Updater socket ----
 
@@ -116,18 +75,6 @@ export const SOCKET_UPGRADE_TIMEOUT_MS = 20 * MINUTE_MS;
 export const SOCKET_MESSAGE_MAX_BYTES: number = MIB;
 /** Maximum number of concurrent socket handlers. */
 export const SOCKET_HANDLERS_MAX = 32;
-/** Maximum number of waiting upgrade requests, which leaves half of the handlers for status. */
-export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
-/** Time a client has to read its response, in ms. */
-export const SOCKET_WRITE_TIMEOUT_MS = 10 * SECOND_MS;
-/** How long to discard a client's remaining input after responding, so that it receives the response, in ms. */
-export const SOCKET_LINGER_MS: number = SECOND_MS;
-/** Maximum number of refusals sent concurrently; further connections are simply closed. */
-export const SOCKET_REFUSALS_MAX = 32;
-/** Delay after a failed accept, in ms, so that a resource such as file descriptors can free up. */
-export const SOCKET_ACCEPT_PAUSE_MS = 100;
-/** Maximum length of a Unix socket path, in bytes: the kernel's 108 minus the terminating NUL. */
-export const UNIX_SOCKET_PATH_MAX_BYTES = 107;
 
 // ---- Journal and status ----
 
@@ -135,18 +82,6 @@ export const UNIX_SOCKET_PATH_MAX_BYTES = 107;
 export const TRANSITIONS_MAX = 16;
 /** Maximum length of a detail or an error, in characters. */
 export const DETAIL_MAX_CHARS = 1_024;
-/** Maximum size of the journal, in bytes. */
-export const JOURNAL_MAX_BYTES = 64 * KIB;
-/** Remembered outcomes, so that a repeated old attempt never runs again. */
-export const JOURNAL_HISTORY_MAX = 64;
-/** Preallocated journal slots: more than the writes that the longest transaction still needs once the disk is full. */
-export const JOURNAL_RESERVE_SLOTS = 12;
-/**
- * Interval between checks of the journal's reserve, in ms: slots used on a full disk are recreated once there is room.
- */
-export const RESERVE_REFILL_INTERVAL_MS = 10 * SECOND_MS;
-/** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
-export const UPDATER_SHUTDOWN_MS = 5 * SECOND_MS;
 /** Maximum size of a failed candidate's post-mortem, in bytes. */
 export const POST_MORTEM_MAX_BYTES = 8 * KIB;
 /** Maximum number of output lines kept per failed candidate. */
@@ -157,30 +92,6 @@ export const POST_MORTEM_LINE_MAX_CHARS = 256;
 export const STATUS_TEXT_MAX_CHARS = 512;
 /** Maximum size of one sd_notify datagram, in bytes: systemd's own bound is a page. */
 export const NOTIFY_MESSAGE_MAX_BYTES = 4 * KIB;
-/** Initial delay before READY is sent again, in ms. */
-export const NOTIFY_RETRY_MIN_MS = 50;
-/** Maximum delay before READY is sent again, in ms: a supervisor that comes back learns of it within a second. */
-export const NOTIFY_RETRY_MAX_MS: number = SECOND_MS;
-/** Longest wait for one best-effort notification, in ms: a supervisor that does not read must not stop its service. */
-export const NOTIFY_SEND_TIMEOUT_MS: number = SECOND_MS;
-
-// ---- Files ----
-
-/** Maximum tries for a unique temporary name; with 64 random bits, only a broken random source needs a second. */
-export const TEMP_NAME_TRIES_MAX = 8;
-/** Maximum tries to lock a file that keeps being replaced between open and lock. */
-export const LOCK_TRIES_MAX = 8;
-/** Longest single timer, in ms: the runtime fires immediately if the delay exceeds 31 bits. */
-export const TIMER_MAX_MS = 2_147_483_647;
-
-/** Timeout for a repair, in ms: enough to stop the agent, start the chosen binary and respond. */
-export const REPAIR_TIMEOUT_MS: number = UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS;
-/** Time that root has to start the updater during the repair of a corrupt journal, in ms. */
-export const REPAIR_UPDATER_WAIT_MS = 10 * MINUTE_MS;
-/** Polling interval while waiting for root to start the updater, in ms. */
-export const REPAIR_LOOK_AGAIN_MS = 250;
-/** Managed binaries that a repair report lists: more than a person reads, less than a socket message holds. */
-export const BINARIES_SHOWN_MAX = 200;
 
 // ---- Documents ----
 
@@ -243,8 +154,6 @@ export const BUCKET_LARGEST_TO_AVERAGE = 4;
 export const DEVICE_GROUPS_AVERAGE_BYTES = 2 * KIB;
 /** Bytes of an embedded resource on average: most are a `Device`, whose status is small. */
 export const RESOURCE_AVERAGE_BYTES = 8 * KIB;
-/** Maximum size of a configuration file, in bytes. */
-export const CONFIG_MAX_BYTES = 64 * KIB;
 /** Maximum size of a self-test report, in bytes: room for every check with the longest reason. */
 export const SELF_TEST_REPORT_MAX_BYTES = 48 * KIB;
 /** Capabilities that a device reports. */
@@ -259,20 +168,11 @@ export const MOUNT_PATH_MAX_CHARS = 64;
 export const MOUNTS_MAX = 16;
 /** Maximum length of a path, in characters: Linux's PATH_MAX minus the terminating NUL. */
 export const PATH_MAX_CHARS = 4_095;
-/** Maximum length of a user or group name, in characters, as in Linux's account tools. */
-export const ACCOUNT_NAME_MAX_CHARS = 32;
-/** Maximum length of one log field, in characters. */
-export const LOG_FIELD_MAX_CHARS = 2_048;
 /**
- * Maximum number of fields per log line: with the field limit it keeps a line below 66 KiB, whatever was thrown at it.
+ * Maximum length of a malformed document's problem, in characters, so that all of a device's problems fit in one
+ * message.
  */
-export const LOG_FIELDS_MAX = 32;
-/** Maximum number of nested values visited in one log field, so that a huge object costs no more than a small one. */
-export const LOG_FIELD_NODES_MAX = 256;
-/** Maximum depth shown in one log field; deeper values are replaced by their type. */
-export const LOG_FIELD_DEPTH_MAX = 4;
-/** Default number of log states tracked to suppress repeats; the least recently seen is evicted first. */
-export const LOG_STATES_MAX = 256;
+export const DOCUMENT_PROBLEM_MAX_CHARS = 200;
 
 // ---- Fleet ----
 
@@ -290,97 +190,190 @@ export const LOST_AFTER_MS: number = HTTPS_REQUEST_TIMEOUT_MS + PROBE_TIMEOUT_MS
 export const FLEET_SIZE_DEFAULT = 1_000;
 /** Largest supported number of devices. */
 export const FLEET_SIZE_MAX = 100_000;
-/** Interval between status writes of one resource, in ms. */
-export const STATUS_WRITE_INTERVAL_MS: number = SECOND_MS;
-/** Interval between polls of the updater's transaction while one is active, in ms. */
-export const UPDATER_POLL_ACTIVE_MS = 500;
-/** Interval between polls of the updater's transaction otherwise, in ms. */
-export const UPDATER_POLL_IDLE_MS = 5 * SECOND_MS;
 /** Maximum clock skew against the server before a device's clock counts as wrong, in ms. */
 export const CLOCK_SKEW_MAX_MS = 5 * MINUTE_MS;
 /** A clock before this instant has never been set: 2026-01-01T00:00:00Z in ms since the epoch. */
 export const CLOCK_EARLIEST_MS = 1_767_225_600_000;
-
-// ---- Agent ----
-
-/** Maximum number of configuration problems listed; the rest are only counted. */
-export const CONFIG_PROBLEMS_MAX = 32;
 /** Jitter of the heartbeat interval, in ms: devices that started together must not write together. */
 export const HEARTBEAT_JITTER_MS = 3 * SECOND_MS;
-/** Minimum interval between heartbeats triggered by a change, in ms. */
-export const HEARTBEAT_MIN_GAP_MS: number = SECOND_MS;
-/** Retry interval of a startup step that is waiting for its environment, in ms. */
-export const STARTUP_RETRY_MS: number = SECOND_MS;
-/** Interval between checks of a deferred intent, in ms; a change in the updater's state triggers one sooner. */
-export const INTENT_RECHECK_MS = 15 * SECOND_MS;
-/** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
-export const UPDATER_AWAY_AFTER_MS = 15 * SECOND_MS;
-/** Age at which the agent rereads its published status from the bucket, in ms. */
-export const STATUS_REREAD_MS = 10 * MINUTE_MS;
-/** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
-export const LOOP_STALL_MS = 2 * MINUTE_MS;
 /** Maximum number of entries in a device's desired state. */
 export const DESIRED_ENTRIES_MAX = 1_024;
-/** Maximum number of errors logged per NATS outage: each server may fail differently. */
-export const OUTAGE_ERRORS_TOLD_MAX = 8;
-/**
- * Maximum number of entries scanned in the binaries directory, which is never pruned; the total size covers only these.
- */
-export const BINARIES_LISTED_MAX = 4_096;
-/** Maximum size of `last-drain.json`, in bytes. */
-export const LAST_DRAIN_MAX_BYTES = 4 * KIB;
-
-/*
- * A drain ends below the service manager's stop bound even when the mutation hangs and NATS is away, so that the
- * agent's last words are its own.
- */
-/** How long a drain waits for the mutation in progress, in ms. */
-export const DRAIN_MUTATION_TIMEOUT_MS = 40 * SECOND_MS;
-/** How long a drain waits for the updater's status, in ms. */
-export const DRAIN_STATUS_TIMEOUT_MS = 3 * SECOND_MS;
-/** How long a drain waits for the acknowledgement of `stopping`, in ms. */
-export const DRAIN_PUBLISH_TIMEOUT_MS = 5 * SECOND_MS;
-/** How long a drain waits for `last-drain.json` to be durable, in ms. */
-export const DRAIN_RECORD_TIMEOUT_MS = 2 * SECOND_MS;
-/** How long a drain waits to flush the NATS connection, in ms. */
-export const DRAIN_FLUSH_TIMEOUT_MS = 2 * SECOND_MS;
-/** How long a drain waits for loops and connections to end, in ms. */
-export const DRAIN_CLOSE_TIMEOUT_MS = 3 * SECOND_MS;
-
-// ---- Operator ----
-
 /** Silence after which a device is `Stale`, in ms: the allowed missed heartbeats, each with maximum jitter. */
 export const STALE_AFTER_MS = STALE_AFTER_HEARTBEATS * (HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS);
+/** Interval between an operator's heartbeats, in ms: a small part of the time after which its absence is urgent. */
+export const OPERATOR_HEARTBEAT_MS: number = MINUTE_MS;
+
+// ---- Deployments and containers ----
+
+/** Maximum number of containers per deployment: a device runs tens of them, and a status names each. */
+export const DEPLOYMENT_CONTAINERS_MAX = 64;
+/** Maximum number of containers per device, so that Podman's list stays within the response limit. */
+export const DEVICE_CONTAINERS_MAX = 512;
 /**
- * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
- * second, but on different streams.
+ * Maximum size of the workload of one deployment, as JSON, in bytes: half of what a resource and a desired-state entry
+ * may have.
  */
-export const DEVICE_INFO_SETTLE_MS: number = MINUTE_MS;
+export const WORKLOAD_MAX_BYTES = 128 * KIB;
+/** Maximum length of a container's name within its deployment, in characters: one DNS label. */
+export const CONTAINER_NAME_MAX_CHARS = 63;
+/** Maximum length of an image reference, in characters: 255 for the name, 129 for the tag and 72 for the digest. */
+export const IMAGE_MAX_CHARS = 456;
+/** Maximum number of arguments in a command or entrypoint. */
+export const COMMAND_WORDS_MAX = 128;
+/** Maximum length of one argument, in characters. */
+export const COMMAND_WORD_MAX_CHARS = 4_096;
+/** Maximum number of environment variables per container. */
+export const ENVIRONMENT_MAX = 128;
+/** Maximum length of the name of an environment variable, in characters. */
+export const ENVIRONMENT_NAME_MAX_CHARS = 256;
+/** Maximum length of the value of an environment variable, in characters. */
+export const ENVIRONMENT_VALUE_MAX_CHARS = 8_192;
+/** Maximum number of published ports per container. */
+export const PORTS_MAX = 64;
+/** Highest port number (RFC 6335). */
+export const PORT_MAX = 65_535;
+/** Maximum number of volumes per container. */
+export const VOLUMES_MAX = 64;
+/** Maximum length of a volume's path or name, in characters. */
+export const VOLUME_PATH_MAX_CHARS = 1_024;
+/** Maximum length of the user of a container, in characters: a name or number, and a group likewise. */
+export const CONTAINER_USER_MAX_CHARS = 65;
+/** Longest time that a container may take to stop, in s: a stop is one mutation, which a drain waits for. */
+export const CONTAINER_STOP_MAX_S = 30;
+/** Default stop timeout of a container, in s, as in Podman. */
+export const CONTAINER_STOP_DEFAULT_S = 10;
+/** Smallest memory limit of a container, in MiB: the runtime itself does not start with less. */
+export const CONTAINER_MEMORY_MIN_MIB = 8;
+/** Largest memory limit of a container, in MiB: 1 TiB. */
+export const CONTAINER_MEMORY_MAX_MIB = 1_048_576;
+/** Largest CPU limit of a container, in percent of one CPU: 256 CPUs. */
+export const CONTAINER_CPU_MAX_PERCENT = 25_600;
+/** Maximum number of secrets per container. */
+export const SECRETS_MAX = 64;
+/** Maximum length of a secret's name, in characters, accepted by every Podman version. */
+export const SECRET_NAME_MAX_CHARS = 63;
+/** Interval between health checks by default, in s, as in Podman. */
+export const HEALTH_INTERVAL_DEFAULT_S = 30;
+/** Longest interval between health checks, in s. */
+export const HEALTH_INTERVAL_MAX_S = 300;
+/** Time that a health check may take by default, in s, as in Podman. */
+export const HEALTH_TIMEOUT_DEFAULT_S = 30;
+/** Longest time that a health check may take, in s. */
+export const HEALTH_TIMEOUT_MAX_S = 120;
+/** Failed checks in a row that make a container unhealthy by default, as in Podman. */
+export const HEALTH_RETRIES_DEFAULT = 3;
+/** Maximum number of consecutive failed checks that a deployment may allow. */
+export const HEALTH_RETRIES_MAX = 10;
+/** Longest time after the start of a container in which failed checks do not count, in s. */
+export const HEALTH_START_MAX_S = 1_800;
+/** Maximum size of one deployment status, in bytes: every container with its longest reason, and the longest error. */
+export const DEPLOYMENT_STATUS_MAX_BYTES = 32 * KIB;
+/** Bytes of the statuses of a device on average, header and index included: a few deployments of a few containers. */
+export const DEPLOYMENT_STATUS_AVERAGE_BYTES = 8 * KIB;
+
+// ---- Rollouts and history ----
+
+/** Points of a progress curve: enough for a chart as wide as a phone, in 3 KiB. */
+export const PROGRESS_POINTS_MAX = 48;
+/** Failure reasons per record, most frequent first. A bad night has three or four. */
+export const HISTORY_REASONS_MAX = 16;
+/** Maximum length of a remembered error, in characters: the cause is at its start. */
+export const HISTORY_ERROR_MAX_CHARS = 200;
+/** Earlier failures whose reason a device's status keeps. Together they use under half of a device's storage budget. */
+export const EARLIER_FAILURES_MAX = 8;
+/** Longest soak, in s: a day covers every daily job of a device. */
+export const SOAK_MAX_S = 86_400;
+/** Most canaries of one rollout: 1% of the largest fleet. Further ones upgrade with the other devices. */
+export const ROLLOUT_CANARIES_MAX = 1_000;
+/** Largest `maxInFlight`, in devices. Their ids must fit in one rollout record. */
+export const IN_FLIGHT_MAX = 4_000;
+/** Release identities whose results the brake counts. Each renewal of a signed URL adds one. */
+export const ROLLOUT_IDENTITIES_MAX = 256;
+/** Maximum size of a rollout record, in bytes: enough for all three lists with the longest ids. */
+export const ROLLOUT_MAX_BYTES = 512_000;
+/** Bytes per device in the bucket of rollout records: enough for a release of its own. */
+export const ROLLOUT_DEVICE_BYTES = 1_024;
+/** Updater versions that a release's status counts, so that the status does not grow with the fleet. */
+export const UPDATER_VERSIONS_MAX = 16;
+
+// ---- NATS and logins ----
+
+/** The `max_control_line` that a server needs, in bytes: a login is one line, and the default of 4 KiB fits few tokens. */
+export const NATS_CONTROL_LINE_BYTES = 16 * KIB;
+/** Maximum length of an access token, in characters: it leaves room for the rest of the login's line. */
+export const ACCESS_TOKEN_MAX_CHARS = 15 * KIB;
+/** The `authorization.timeout` that a server needs, in ms: long enough for a queue, and below the connect timeout. */
+export const LOGIN_TIMEOUT_MS = 10 * SECOND_MS;
+/** Timeout for one NATS connection attempt, in ms. */
+export const NATS_CONNECT_TIMEOUT_MS = 15 * SECOND_MS;
+/** Window in which an agent that is not READY retries NATS, in ms. */
+export const NATS_RETRY_WINDOW_MS = 3 * MINUTE_MS;
+/** Oldest NATS server: auth callout needs it, and 2.9 loses updates after a purge. */
+export const NATS_SERVER_VERSION_MIN = "2.10.0";
 /**
- * Delay before the operator reacts to another writer's change, in ms, so that it catches up with an operator that is
- * ahead instead of overwriting it.
+ * Maximum length of a bucket's key, in characters: far below the 4 KiB of a NATS control line with the longest API
+ * subject before it.
  */
-export const FOREIGN_WRITE_SETTLE_MS = 2 * SECOND_MS;
-/** Delay after a lost compare-and-set, in ms: enough for the watch to deliver the winner's write. */
-export const LOST_RACE_PAUSE_MS = 200;
-/** Maximum wait for the groups bucket to sync after a start or an outage, in ms. Planning waits that long too. */
-export const GROUPS_CATCH_UP_MS = 10 * SECOND_MS;
-/** Reconciliations of one kind at a time: enough to hide the round trips of writes, few enough to stay fair. */
-export const RECONCILE_CONCURRENCY = 32;
-/** How long one read of a release is reused for the attempts of all devices, in ms. */
-export const RELEASE_REREAD_MS: number = SECOND_MS;
-/** How long reconciliation may hold the event loop before yielding, in ms. */
-export const RECONCILE_SLICE_MS = 10;
-/** Initial delay before a failed reconciliation is retried, in ms. */
-export const RECONCILE_RETRY_MIN_MS = 500;
-/** Maximum delay before a failed reconciliation is retried, in ms: an outage that ends is noticed within it. */
-export const RECONCILE_RETRY_MAX_MS = 30 * SECOND_MS;
-/** Interval between measurements of the broker's clock, in ms. */
-export const BROKER_CLOCK_REFRESH_MS: number = MINUTE_MS;
-/** Maximum number of interned strings, before each device adds its own: far more than a fleet's versions. */
-export const INTERNED_TEXTS_MAX = 10_000;
+export const BUCKET_KEY_MAX_CHARS = 1_024;
+
+// ---- Tasks and system upgrades ----
+
+/** Bytes that an upgrade must leave free on `/` and `/usr`, for logs and the next agent binary. */
+export const UPGRADE_ROOT_RESERVE_BYTES = 256 * MIB;
+/** Bytes that an upgrade must leave free on `/var`, in addition to the archives. */
+export const UPGRADE_VAR_RESERVE_BYTES = 128 * MIB;
+/** Shortest deadline of a run, in s: a device must get its intent, answer and send a heartbeat within it. */
+export const TASK_DEADLINE_MIN_S: number = MINUTE_S;
+/** Longest deadline of a run, in s: a week; intents, plans and ledgers are kept for longer than it. */
+export const TASK_DEADLINE_MAX_S = 7 * DAY_S;
 /**
- * Maximum length of a malformed document's problem, in characters, so that all of a device's problems fit in one
- * message.
+ * Maximum number of devices per chunk of a plan: with the longest ids it stays far below the 1 MiB of one NATS message.
  */
-export const DOCUMENT_PROBLEM_MAX_CHARS = 200;
+export const TASK_PLAN_CHUNK_DEVICES_MAX = 2_000;
+/** Maximum number of chunks per plan: enough for the largest fleet. */
+export const TASK_PLAN_CHUNKS_MAX = 50;
+/** Maximum number of documents listing left-out devices: enough for the largest fleet, plus one per reason. */
+export const TASK_LEFT_OUT_DOCUMENTS_MAX = 64;
+/** Maximum size of a manifest or a chunk, in bytes: a chunk of the longest ids, with room for fields added later. */
+export const TASK_PLAN_MAX_BYTES = 192 * KIB;
+/** Bytes of plans that one device may need: dozens of kept runs over the whole fleet, at common lengths of ids. */
+export const TASK_PLAN_DEVICE_BYTES: number = KIB;
+/** Maximum size of a system-upgrade attempt, in bytes: its members are few and short. */
+export const SYSTEM_ATTEMPT_MAX_BYTES = 4 * KIB;
+/** Bytes of attempts that one device may need: few runs are under way at once, and their intents are small. */
+export const SYSTEM_ATTEMPT_DEVICE_BYTES = 2 * KIB;
+/** Maximum size of a system-upgrade status, in bytes: every member at its limit, with room for fields added later. */
+export const SYSTEM_STATUS_MAX_BYTES = 48 * KIB;
+/**
+ * Status bytes budgeted per device: one run a day for the 30 days of retention. A success that names 24 packages of
+ * each kind takes 2,268 bytes in the bucket, so 30 take 67 KiB; the rest covers a few failures, which are longer. With
+ * a full bucket, devices would upgrade but could not report it.
+ */
+export const SYSTEM_STATUS_DEVICE_BYTES = 72 * KIB;
+/** Maximum number of packages of each kind named in a summary; all are counted. */
+export const PACKAGES_NAMED_MAX = 24;
+/** Maximum length of a package's name with its architecture, in characters: Debian's longest has about 80. */
+export const PACKAGE_NAME_MAX_CHARS = 96;
+/** Maximum size of a failed command's report as JSON, in bytes. */
+export const COMMAND_REPORT_MAX_BYTES = 8 * KIB;
+/** Maximum length of the name of a failed command, in characters. */
+export const COMMAND_NAME_MAX_CHARS = 256;
+/** Maximum size of the record of an ended run, in bytes: its spec at the limits of groups and labels. */
+export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
+/** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
+export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
+/** Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its own. */
+export const SYSTEM_INTENT_MAX_AGE_S = 9 * DAY_S;
+/** Age at which a status expires, in s: a month in which people look for what happened. */
+export const SYSTEM_STATUS_MAX_AGE_S = 30 * DAY_S;
+/** Age at which a plan expires, in s: as long as the statuses of its devices. */
+export const TASK_PLAN_MAX_AGE_S = 30 * DAY_S;
+/** Age at which the record of an ended run expires, in s: a year. */
+export const TASK_HISTORY_MAX_AGE_S = 365 * DAY_S;
+/**
+ * How long to wait for something that may merely be late, in ms: the run of an unknown intent, a plan, or the
+ * capabilities of a device whose agent has just started.
+ */
+export const ORPHAN_SETTLE_MS = 30_000;
+/** Maximum length of a cron expression, in characters: enough to list every hour, month and weekday. */
+export const CRON_MAX_CHARS = 128;

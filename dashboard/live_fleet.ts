@@ -4,25 +4,29 @@
  * @module
  */
 import type { Device } from "../contracts/device_resource.ts";
-import {
-  DASHBOARD_OLD_AFTER_MS,
-  DASHBOARD_POLL_MS,
-  RECONCILE_RETRY_MIN_MS,
-  RECONCILE_SLICE_MS,
-} from "../contracts/limits.ts";
 import type { ResourceKind } from "../contracts/resource.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { type TargetState, targetState } from "../fleet/releases/release_counts.ts";
-import { FleetView } from "../fleet/status/fleet_view.ts";
-import { addCount } from "../fleet/rollout/timeline.ts";
 import type { ResourceOf } from "../fleet/resource_store.ts";
+import { addCount } from "../fleet/rollout/timeline.ts";
+import { FleetView } from "../fleet/status/fleet_view.ts";
 import { storeSource } from "../fleet/stores/store_source.ts";
 import { pause } from "../lib/async.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { Informer } from "../lib/informer.ts";
 import type { Logger } from "../lib/log.ts";
 import { ReadCache } from "./read_cache.ts";
+
+/** How often an open page asks for changes, and the dashboard checks its connection, in ms. */
+export const DASHBOARD_POLL_MS = 3_000;
+/** A page that gets no answer for this long says that it is out of date, in ms. */
+export const DASHBOARD_OLD_AFTER_MS = 10_000;
+
+/** Initial delay before a failed watch is retried, in ms. */
+const RETRY_MIN_MS = 500;
+/** How long reading a watch may hold the event loop before yielding, in ms. */
+const SLICE_MS = 10;
 
 export type AgentState = TargetState | "noRelease" | "retired";
 
@@ -145,7 +149,7 @@ export class LiveFleet {
         else problems.set(key, problem);
       }
     };
-    const retry = { minMs: RECONCILE_RETRY_MIN_MS, maxMs: DASHBOARD_OLD_AFTER_MS };
+    const retry = { minMs: RETRY_MIN_MS, maxMs: DASHBOARD_OLD_AFTER_MS };
     return new Informer(storeSource(this.fleet.store, kind), {
       cachedKeys: () => new Set([...this.resources(kind).keys(), ...unreadable.keys()]),
       onPut: ({ key, problem, resource }) => {
@@ -156,6 +160,6 @@ export class LiveFleet {
         setProblem(key, undefined);
         put(key, null);
       },
-    }, { retry, sliceMs: RECONCILE_SLICE_MS, clock: systemClock, log: this.#log });
+    }, { retry, sliceMs: SLICE_MS, clock: systemClock, log: this.#log });
   }
 }

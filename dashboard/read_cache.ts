@@ -4,14 +4,17 @@
  * @module
  */
 import { errorText } from "../contracts/errors.ts";
-import {
-  DASHBOARD_READ_FRESH_MS,
-  DASHBOARD_READ_KEPT_MS,
-  DASHBOARD_READ_REST_FACTOR,
-  DASHBOARD_READ_WAIT_MS,
-} from "../contracts/limits.ts";
 import { pause } from "../lib/async.ts";
 import type { Clock } from "../lib/deadline.ts";
+
+/** How long a page waits for a read from NATS before it answers with what it has, in ms. */
+export const DASHBOARD_READ_WAIT_MS = 300;
+/** A read is reused for at least this long, in ms, so that more viewers do not mean more load on NATS. */
+export const DASHBOARD_READ_FRESH_MS = 2_000;
+/** A slow read is reused for this many times its duration, which bounds its share of the CPU. */
+export const DASHBOARD_READ_REST_FACTOR = 8;
+/** A read that no page has asked for is dropped after this long, in ms. */
+export const DASHBOARD_READ_KEPT_MS = 60_000;
 
 export interface Read<T> {
   /** Undefined until a read has succeeded. */

@@ -1,12 +1,12 @@
 import { assertEquals } from "@std/assert";
+import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import {
   DASHBOARD_READ_FRESH_MS,
   DASHBOARD_READ_KEPT_MS,
   DASHBOARD_READ_REST_FACTOR,
   DASHBOARD_READ_WAIT_MS,
-} from "../contracts/limits.ts";
-import { FakeClock } from "../testing/fakes/fake_clock.ts";
-import { ReadCache } from "./read_cache.ts";
+  ReadCache,
+} from "./read_cache.ts";
 
 Deno.test("viewers share a slow read, do not wait for it, and let it rest", async () => {
   const clock = new FakeClock();

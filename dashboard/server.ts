@@ -7,17 +7,11 @@ import { type Context, Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { etag } from "hono/etag";
 import { errorText, FleetError } from "../contracts/errors.ts";
-import { DASHBOARD_FORM_MAX_BYTES } from "../contracts/limits.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import type { Logger } from "../lib/log.ts";
 import { keyHolderOnly, loopbackNamesOnly, ownFormsOnly } from "./access.ts";
 import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./actions.ts";
-import icon from "./browser/icon.svg" with { type: "text" };
-import script from "./browser/live.js" with { type: "text" };
-import pageStyle from "./browser/page.css" with { type: "text" };
-import partStyle from "./browser/parts.css" with { type: "text" };
-import chartStyle from "./browser/charts.css" with { type: "text" };
 import { LiveFleet } from "./live_fleet.ts";
 import { actionPage } from "./pages/action.ts";
 import { devicesPage } from "./pages/devices.ts";
@@ -27,6 +21,15 @@ import { runsPage } from "./pages/runs.ts";
 import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
 import { Visit } from "./visit.ts";
+
+/** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
+export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;
+
+import icon from "./browser/icon.svg" with { type: "text" };
+import script from "./browser/live.js" with { type: "text" };
+import pageStyle from "./browser/page.css" with { type: "text" };
+import partStyle from "./browser/parts.css" with { type: "text" };
+import chartStyle from "./browser/charts.css" with { type: "text" };
 
 export interface DashboardOptions {
   readonly host: string;

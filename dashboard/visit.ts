@@ -6,9 +6,9 @@
 import type { Device } from "../contracts/device_resource.ts";
 import type { FleetDeployment } from "../contracts/fleet_deployment.ts";
 import type { RolloutHistoryRecord } from "../contracts/history.ts";
-import { DASHBOARD_OLD_AFTER_MS, HEARTBEATS_ONE_BY_ONE_MAX } from "../contracts/limits.ts";
 import { resourceIdentity } from "../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../contracts/task_run.ts";
+import { HEARTBEATS_ONE_BY_ONE_MAX } from "../fleet/access/read_buckets.ts";
 import type { FleetAccess, History } from "../fleet/fleet_access.ts";
 import type { ResourceRow } from "../fleet/kind.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
@@ -22,7 +22,7 @@ import {
 import { type StatusReport, statusReport } from "../fleet/status/report.ts";
 import { talliedDeployments } from "../fleet/status/rollout_findings.ts";
 import { reportedRuns } from "../fleet/status/task_findings.ts";
-import type { LiveFleet } from "./live_fleet.ts";
+import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
 
 /** `isComplete` is false if something that may hide a finding has not been read. */
 export type Report = StatusReport & { readonly isComplete: boolean };

@@ -5,9 +5,8 @@
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/codec.ts";
 import { absolutePath } from "../contracts/formats.ts";
-import { IDENTITY_TEXT_MAX_CHARS } from "../contracts/limits.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
-import { identityWord, issuerUrl } from "../lib/identity/issuer.ts";
+import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../lib/identity/issuer.ts";
 
 /** The NATS account to which the callout admits devices. */
 export const DEVICES_ACCOUNT = "DEVICES";

@@ -13,6 +13,12 @@ import type { Annotations, ResourceKind, StoredResource } from "../contracts/res
 import type { TaskRun } from "../contracts/task_run.ts";
 import type { TaskSchedule } from "../contracts/task_schedule.ts";
 
+/**
+ * Maximum number of times `fleetctl` retries a change after a conflict. Each conflict means that another writer
+ * succeeded.
+ */
+export const CONFLICT_RETRIES_MAX = 16;
+
 /** The stored resource of each kind. */
 export interface ResourceOf {
   readonly Device: Device;

@@ -4,7 +4,9 @@
  * @module
  */
 import { type FailureClass, FleetError } from "../contracts/errors.ts";
-import { TIMER_MAX_MS } from "../contracts/limits.ts";
+
+/** Longest single timer, in ms: the runtime fires immediately if the delay exceeds 31 bits. */
+export const TIMER_MAX_MS = 2_147_483_647;
 
 /** Time. Intervals are measured by {@link Clock.monotonicMs} only: the wall clock of a device may jump by years. */
 export interface Clock {

@@ -1,8 +1,7 @@
 import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
-import { TIMER_MAX_MS } from "../contracts/limits.ts";
 import { FakeClock } from "../testing/fakes/fake_clock.ts";
-import { backoffMs, systemClock, withDeadline } from "./deadline.ts";
+import { backoffMs, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
 
 Deno.test("withDeadline() returns what the work returns and leaves no timer", async () => {
   const clock = new FakeClock();

@@ -6,7 +6,11 @@
 import { accepts, decodeError } from "../contracts/codec.ts";
 import { instant } from "../contracts/formats.ts";
 import { type DeviceHold, reasonText } from "../contracts/hold.ts";
-import { HOLD_DEFAULT_MS, HOLD_MAX_S } from "../contracts/limits.ts";
+
+/** Length of a hold without `--until`, in ms: a day covers a site visit, and a forgotten hold costs little. */
+const HOLD_DEFAULT_MS = 24 * 3_600_000;
+/** Longest hold that a command sets, in s: 90 days cover a seasonal freeze, and catch a mistyped year. */
+export const HOLD_MAX_S = 90 * 86_400;
 
 const DAY_MS = 86_400_000;
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };

@@ -7,11 +7,13 @@
  * @module
  */
 import { bounded } from "../contracts/formats.ts";
-import { LOG_FIELD_MAX_CHARS, LOG_STATES_MAX } from "../contracts/limits.ts";
 import { type Clock, systemClock } from "./deadline.ts";
-import { humanLine, jsonLine, loggable } from "./log_format.ts";
+import { humanLine, jsonLine, LOG_FIELD_MAX_CHARS, loggable } from "./log_format.ts";
 import { withoutUrlSecrets } from "./printable.ts";
 import { IS_DENO } from "./runtime.ts";
+
+/** Default number of log states tracked to suppress repeats; the least recently seen is evicted first. */
+export const LOG_STATES_MAX = 256;
 
 /** Levels, from least to most severe. */
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const;

@@ -6,14 +6,19 @@
  */
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { bounded } from "../contracts/formats.ts";
-import {
-  LOG_FIELD_DEPTH_MAX,
-  LOG_FIELD_MAX_CHARS,
-  LOG_FIELD_NODES_MAX,
-  LOG_FIELDS_MAX,
-  SHORT_TEXT_MAX_CHARS,
-} from "../contracts/limits.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
 import { printable, REDACTED, withControlsEscaped, withoutUrlSecrets } from "./printable.ts";
+
+/** Maximum length of one log field, in characters. */
+export const LOG_FIELD_MAX_CHARS = 2_048;
+/**
+ * Maximum number of fields per log line: with the field limit it keeps a line below 66 KiB, whatever was thrown at it.
+ */
+export const LOG_FIELDS_MAX = 32;
+/** Maximum number of nested values visited in one log field, so that a huge object costs no more than a small one. */
+export const LOG_FIELD_NODES_MAX = 256;
+/** Maximum depth shown in one log field; deeper values are replaced by their type. */
+export const LOG_FIELD_DEPTH_MAX = 4;
 
 const COLOURS: Readonly<Record<string, string>> = { debug: "90", info: "32", warn: "33", error: "31" };
 

@@ -5,8 +5,8 @@
  */
 import { errorText, FleetError, isFleetError } from "../contracts/errors.ts";
 import { bounded } from "../contracts/formats.ts";
-import { LOG_FIELD_MAX_CHARS } from "../contracts/limits.ts";
 import type { Logger } from "./log.ts";
+import { LOG_FIELD_MAX_CHARS } from "./log_format.ts";
 import { printable, withoutUrlSecrets } from "./printable.ts";
 
 /** Exit codes of every program, following sysexits.h where it applies. */

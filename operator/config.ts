@@ -26,21 +26,15 @@ import {
   optional,
   refined,
 } from "../contracts/codec.ts";
+import { absolutePath, shortText } from "../contracts/formats.ts";
 import {
   FLEET_SIZE_DEFAULT,
   FLEET_SIZE_MAX,
-  FOREIGN_WRITE_SETTLE_MS,
   HEARTBEAT_INTERVAL_MS,
   LOST_AFTER_MS,
   NATS_CONNECT_TIMEOUT_MS,
-  NATS_PING_INTERVAL_MS,
-  NATS_RECONNECT_MAX_MS,
-  NATS_RECONNECT_MIN_MS,
-  NATS_REQUEST_TIMEOUT_MS,
   STALE_AFTER_MS,
-  STATUS_WRITE_INTERVAL_MS,
 } from "../contracts/limits.ts";
-import { absolutePath, shortText } from "../contracts/formats.ts";
 import {
   type ClusterAccess,
   inClusterAccess,
@@ -48,11 +42,27 @@ import {
   readKubeconfig,
   SERVICE_ACCOUNT_DIRECTORY,
 } from "../fleet/stores/kubernetes/kubeconfig.ts";
-import { natsSecretFiles, type NatsSettings, natsSettings } from "../lib/bus/nats_settings.ts";
+import {
+  NATS_PING_INTERVAL_MS,
+  NATS_RECONNECT_MAX_MS,
+  NATS_RECONNECT_MIN_MS,
+  NATS_REQUEST_TIMEOUT_MS,
+  natsSecretFiles,
+  type NatsSettings,
+  natsSettings,
+} from "../lib/bus/nats_settings.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 import { type ListenerSettings, listenerSettings } from "./metrics/listener.ts";
+
+/** Interval between status writes of one resource, in ms. */
+export const STATUS_WRITE_INTERVAL_MS = 1_000;
+/**
+ * Delay before the operator reacts to another writer's change, in ms, so that it catches up with an operator that is
+ * ahead instead of overwriting it.
+ */
+export const FOREIGN_WRITE_SETTLE_MS = 2_000;
 
 /** The compiled limits, which `bounds` may lower. */
 export const DEFAULT_BOUNDS = {

@@ -7,19 +7,22 @@
 import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { shortText } from "../contracts/formats.ts";
-import { DASHBOARD_POLL_MS, DASHBOARD_PORT_DEFAULT, NATS_REQUEST_TIMEOUT_MS } from "../contracts/limits.ts";
 import { isLoopback } from "../dashboard/access.ts";
+import { DASHBOARD_POLL_MS } from "../dashboard/live_fleet.ts";
 import { Dashboard } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
 import { connectBus } from "../lib/bus/connect.ts";
-import { natsAuth, natsSecretFiles, natsSettings } from "../lib/bus/nats_settings.ts";
+import { NATS_REQUEST_TIMEOUT_MS, natsAuth, natsSecretFiles, natsSettings } from "../lib/bus/nats_settings.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { LOG_LEVELS, type Logger } from "../lib/log.ts";
 import { kubernetesSettings } from "./config.ts";
 import { listenHost } from "./metrics/listener.ts";
+
+/** The default port of a team's dashboard. */
+const DASHBOARD_PORT_DEFAULT = 8_470;
 
 const dashboardConfig = refined(
   object({

@@ -7,27 +7,29 @@ import { BUCKET_SPECS, BUCKETS } from "../contracts/buckets.ts";
 import { BUILD_FORM, BUILD_VERSION } from "../contracts/build_info.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { OPERATOR_INFO_KEY, type OperatorInfo } from "../contracts/operator_info.ts";
-import { ACTIVE_STORE_POLL_MS } from "../contracts/limits.ts";
-import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { openStore } from "../fleet/access/open_store.ts";
 import type { ResourceStore } from "../fleet/resource_store.ts";
+import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
 import type { Bus, BusAdmin, ServerFacts } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
-import type { OperatorConfig } from "./config.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
-import { listen } from "./metrics/listener.ts";
-import { Monitor } from "./metrics/monitor.ts";
-import { Operator } from "./operator.ts";
+import type { OperatorConfig } from "./config.ts";
 import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
-import { BrokerTime } from "./runtime/connection_keeper.ts";
 import { certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
-import { observing } from "./runtime/observe.ts";
 import { untilHeld, waitOutHold } from "./control_plane/restore_hold.ts";
 import { type Role, takeRole } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
+import { listen } from "./metrics/listener.ts";
+import { Monitor } from "./metrics/monitor.ts";
+import { Operator } from "./operator.ts";
+import { BrokerTime } from "./runtime/connection_keeper.ts";
+import { observing } from "./runtime/observe.ts";
 import { PACING } from "./runtime/work_queue.ts";
+
+/** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
+const ACTIVE_STORE_POLL_MS = 2_000;
 
 /** The program's dependencies and settings. */
 export interface RunOptions {

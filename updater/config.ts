@@ -6,25 +6,36 @@
 import { type Decoded, flag, object, oneOf, optional, text } from "../contracts/codec.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
 import {
-  ACCOUNT_NAME_MAX_CHARS,
-  APT_DOWNLOAD_TIMEOUT_MS,
-  APT_FETCH_RETRY_MS,
-  APT_LOCK_TIMEOUT_MS,
-  APT_REFRESH_TIMEOUT_MS,
-  APT_UPGRADE_TIMEOUT_MS,
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
   PROBE_TIMEOUT_MS,
-  REBOOT_RETRY_MS,
-  REBOOT_RETRY_WINDOW_MS,
-  ROLLBACK_RETRY_MAX_MS,
-  ROLLBACK_RETRY_MIN_MS,
-  SERVICE_RESTART_DELAY_MS,
   SERVICE_START_TIMEOUT_MS,
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "./services/service_bounds.ts";
+
+/** Initial delay before retrying a rollback after an environment fault, in ms. */
+export const ROLLBACK_RETRY_MIN_MS = 5_000;
+/** Maximum delay before retrying a rollback after an environment fault, in ms. */
+export const ROLLBACK_RETRY_MAX_MS = 5 * 60_000;
+/** Maximum length of a user or group name, in characters, as in Linux's account tools. */
+export const ACCOUNT_NAME_MAX_CHARS = 32;
+/** Timeout for refreshing the package index, in ms: enough for the slowest usable link. */
+export const APT_REFRESH_TIMEOUT_MS = 15 * 60_000;
+/** Timeout for downloading all archives, in ms: 1 GiB at 150 KiB/s. */
+export const APT_DOWNLOAD_TIMEOUT_MS = 2 * 3_600_000;
+/** Timeout for unpacking and configuring, in ms: ten times what a release upgrade takes on an SD card. */
+export const APT_UPGRADE_TIMEOUT_MS = 3 * 3_600_000;
+/** How long to wait for an apt or dpkg lock, in ms: apt's timers hold it right after boot. */
+export const APT_LOCK_TIMEOUT_MS = 20 * 60_000;
+/** Interval between fetch retries, in ms. It also covers the index lock, which apt does not wait for. */
+export const APT_FETCH_RETRY_MS = 20_000;
+/** How long a refused reboot is retried, in ms: an inhibitor held for longer is unlikely to be released. */
+export const REBOOT_RETRY_WINDOW_MS = 10 * 60_000;
+/** Interval between retries of a refused reboot, in ms. */
+export const REBOOT_RETRY_MS = 20_000;
 
 const accountName = text({
   what: "a user or group name",

@@ -1,22 +1,30 @@
 import { assertEquals } from "@std/assert";
 import { decodeProblems } from "../contracts/decode_problems.ts";
-import * as limits from "../contracts/limits.ts";
-import { updaterConfig } from "./config.ts";
+import {
+  HTTPS_CONNECT_TIMEOUT_MS,
+  HTTPS_REQUEST_TIMEOUT_MS,
+  PROBE_TIMEOUT_MS,
+  SERVICE_START_TIMEOUT_MS,
+  SERVICE_STOP_TIMEOUT_MS,
+  SOCKET_READ_TIMEOUT_MS,
+} from "../contracts/limits.ts";
+import { ACCOUNT_NAME_MAX_CHARS, ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, updaterConfig } from "./config.ts";
+import { SERVICE_RESTART_DELAY_MS } from "./services/service_bounds.ts";
 
 const MINIMAL = { deviceId: "device-1", services: { kind: "process" } };
 const problems = (value: unknown) => decodeProblems(updaterConfig, value).map(({ message }) => message);
 
 /** Every bound with the limit that it must not pass. */
 const BOUNDS = {
-  connectTimeoutMs: limits.HTTPS_CONNECT_TIMEOUT_MS,
-  requestTimeoutMs: limits.HTTPS_REQUEST_TIMEOUT_MS,
-  probeTimeoutMs: limits.PROBE_TIMEOUT_MS,
-  stopTimeoutMs: limits.SERVICE_STOP_TIMEOUT_MS,
-  startTimeoutMs: limits.SERVICE_START_TIMEOUT_MS,
-  restartDelayMs: limits.SERVICE_RESTART_DELAY_MS,
-  rollbackRetryMinMs: limits.ROLLBACK_RETRY_MIN_MS,
-  rollbackRetryMaxMs: limits.ROLLBACK_RETRY_MAX_MS,
-  socketReadTimeoutMs: limits.SOCKET_READ_TIMEOUT_MS,
+  connectTimeoutMs: HTTPS_CONNECT_TIMEOUT_MS,
+  requestTimeoutMs: HTTPS_REQUEST_TIMEOUT_MS,
+  probeTimeoutMs: PROBE_TIMEOUT_MS,
+  stopTimeoutMs: SERVICE_STOP_TIMEOUT_MS,
+  startTimeoutMs: SERVICE_START_TIMEOUT_MS,
+  restartDelayMs: SERVICE_RESTART_DELAY_MS,
+  rollbackRetryMinMs: ROLLBACK_RETRY_MIN_MS,
+  rollbackRetryMaxMs: ROLLBACK_RETRY_MAX_MS,
+  socketReadTimeoutMs: SOCKET_READ_TIMEOUT_MS,
 };
 
 Deno.test("updaterConfig takes a device and its service manager, and needs no more", () => {
@@ -42,8 +50,8 @@ Deno.test("updaterConfig names every error at once", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`updaterConfig with account names of ${limits.ACCOUNT_NAME_MAX_CHARS + extra} characters`, () => {
-    const name = "u".repeat(limits.ACCOUNT_NAME_MAX_CHARS + extra);
+  Deno.test(`updaterConfig with account names of ${ACCOUNT_NAME_MAX_CHARS + extra} characters`, () => {
+    const name = "u".repeat(ACCOUNT_NAME_MAX_CHARS + extra);
     assertEquals(problems({ ...MINIMAL, agentUser: name, socketGroup: name }).length, extra > 0 ? 2 : 0);
   });
 }

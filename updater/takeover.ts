@@ -5,7 +5,6 @@
  */
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { bounded } from "../contracts/formats.ts";
-import { PACKAGE_PROBLEM_MAX_BYTES, TRIAL_POLL_MS } from "../contracts/limits.ts";
 import type { ManagedPaths } from "../contracts/managed_paths.ts";
 import { pause } from "../lib/async.ts";
 import type { Clock } from "../lib/deadline.ts";
@@ -17,6 +16,11 @@ import { isActive, JournalStore } from "./agent_upgrade/journal.ts";
 import { EXIT_ACTIVE } from "./commands/idle.ts";
 import type { UpdaterConfig } from "./config.ts";
 import { LedgerStore } from "./system_upgrade/ledger.ts";
+
+/** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */
+const TRIAL_POLL_MS = 500;
+/** Maximum size of the note on a failed takeover, in bytes. The script writes one line of under 500. */
+export const PACKAGE_PROBLEM_MAX_BYTES = 1_024;
 
 /** `fleet-updater check`: whether this build could take over. Writes nothing, prints one line, returns the exit code. */
 export async function checkCommand(

@@ -1,8 +1,7 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { PACKAGE_PROBLEM_MAX_BYTES } from "../contracts/limits.ts";
 import { type ManagedPaths, managedPaths } from "../contracts/managed_paths.ts";
 import { osFileSystem as fs } from "../lib/durable/os_file_system.ts";
-import { checkCommand, readPackageProblem } from "./takeover.ts";
+import { checkCommand, PACKAGE_PROBLEM_MAX_BYTES, readPackageProblem } from "./takeover.ts";
 
 async function withRoot(test: (paths: ManagedPaths) => Promise<void>): Promise<void> {
   const root = await Deno.makeTempDir();

@@ -6,17 +6,11 @@
 import { type Decoded, type Decoder, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import {
-  CONTAINER_LOG_MAX_BYTES,
-  CONTAINER_STOP_MAX_S,
-  PODMAN_PULL_LINE_MAX_BYTES,
-  PODMAN_PULL_TIMEOUT_MS,
-  PODMAN_REQUEST_TIMEOUT_MS,
-  REGISTRY_AUTH_MAX_BYTES,
-} from "../../contracts/limits.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { loginOf } from "../../lib/oci/registry_auth.ts";
+import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { engineError, refusalOf } from "./engine_error.ts";
 import {
   anyString,
@@ -30,7 +24,7 @@ import {
   pullEnds,
   refusalText,
 } from "./podman_answers.ts";
-import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
+import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
 import {
   hasStrayDamagedLayer,
   hasTruncatedFile,
@@ -40,6 +34,13 @@ import {
 } from "./podman_storage.ts";
 import type { AnonymousVolume, ContainerDetails, ContainerEngine, ContainerSpec, EngineContainer } from "./port.ts";
 import { engineReference, specGenerator } from "./spec_generator.ts";
+
+/** Timeout for an image pull, in ms: 500 MB at 1 Mbit/s takes over an hour, and Podman restarts interrupted layers. */
+const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
+/** Maximum size of the registry credentials file, in bytes. */
+const REGISTRY_AUTH_MAX_BYTES = 64 * 1_024;
+/** Maximum size of one line of the progress of a pull, in bytes. */
+const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
 
 /** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
 const IMAGE_CHECK_MS = 20_000;

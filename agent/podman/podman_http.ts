@@ -5,10 +5,17 @@
  */
 import { type IncomingMessage, request as httpRequest } from "node:http";
 import { defined } from "../../contracts/defined.ts";
-import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { onAbort } from "../../lib/async.ts";
 import { withDeadline } from "../../lib/deadline.ts";
 import { engineError } from "./engine_error.ts";
+
+/** Timeout for a short Podman request, in ms: it may wait on a lock held by another client. */
+export const PODMAN_REQUEST_TIMEOUT_MS = 30_000;
+/**
+ * Maximum size of one answer of Podman, in bytes: a list of {@link DEVICE_CONTAINERS_MAX} containers with the labels of
+ * their images.
+ */
+export const PODMAN_ANSWER_MAX_BYTES = 8 * 1_024 * 1_024;
 
 export interface PodmanRequest {
   /** The operation, for error messages: "list containers". */

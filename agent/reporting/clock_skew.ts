@@ -4,9 +4,11 @@
  *
  * @module
  */
-import { CLOCK_JUMP_MS } from "../../contracts/limits.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+
+/** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
+export const CLOCK_JUMP_MS = 1_000;
 
 interface ClockSkewOptions {
   readonly bus: Pick<Bus, "clockSkewMs">;

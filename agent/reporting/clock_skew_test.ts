@@ -1,7 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { CLOCK_JUMP_MS } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { ClockSkew } from "./clock_skew.ts";
+import { CLOCK_JUMP_MS, ClockSkew } from "./clock_skew.ts";
 
 Deno.test("ClockSkew measures again only after a failure, its interval, a step of the clock or a reconnect", async () => {
   const clock = new FakeClock();

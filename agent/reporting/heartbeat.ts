@@ -9,7 +9,7 @@ import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type DeferredIntent, DEVICE_SCHEMA, type Heartbeat } from "../../contracts/device.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { HEARTBEAT_JITTER_MS, HEARTBEAT_MIN_GAP_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import type { FirstHeartbeat } from "../../contracts/system_upgrade.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
@@ -17,6 +17,9 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { DeviceFacts } from "./device_info.ts";
 import type { Vitals } from "./vitals.ts";
+
+/** Minimum interval between heartbeats triggered by a change, in ms. */
+export const HEARTBEAT_MIN_GAP_MS = 1_000;
 
 interface HeartbeatOptions {
   readonly deviceId: string;

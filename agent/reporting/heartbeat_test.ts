@@ -2,17 +2,12 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { type DeferredIntent, type Heartbeat, heartbeat } from "../../contracts/device.ts";
-import {
-  DEVICE_DOCUMENT_MAX_BYTES,
-  HEARTBEAT_INTERVAL_MS,
-  HEARTBEAT_JITTER_MS,
-  HEARTBEAT_MIN_GAP_MS,
-} from "../../contracts/limits.ts";
+import { DEVICE_DOCUMENT_MAX_BYTES, HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
-import { HeartbeatLoop } from "./heartbeat.ts";
+import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { HEARTBEAT_MIN_GAP_MS, HeartbeatLoop } from "./heartbeat.ts";
 
 const FACTS = {
   version: "1.0.0",

@@ -3,9 +3,11 @@
  *
  * @module
  */
-import { OUTAGE_ERRORS_TOLD_MAX } from "../../contracts/limits.ts";
 import type { BusStatus } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
+
+/** Maximum number of errors logged per NATS outage: each server may fail differently. */
+export const OUTAGE_ERRORS_TOLD_MAX = 8;
 
 export class OutageReporter {
   readonly #log: Logger;

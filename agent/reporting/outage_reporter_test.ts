@@ -1,7 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { OUTAGE_ERRORS_TOLD_MAX } from "../../contracts/limits.ts";
 import { createLogger } from "../../lib/log.ts";
-import { OutageReporter } from "./outage_reporter.ts";
+import { OUTAGE_ERRORS_TOLD_MAX, OutageReporter } from "./outage_reporter.ts";
 
 function reporter() {
   const lines: string[] = [];

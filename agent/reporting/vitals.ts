@@ -8,14 +8,18 @@ import { statfs } from "node:fs/promises";
 import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { BINARIES_LISTED_MAX, CA_BUNDLE_MAX_BYTES, SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
-import { readGuardedFile } from "../../lib/config/read_config.ts";
+import { readGuardedFile, SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { parseServiceKey } from "../../lib/identity/service_key.ts";
 import type { AgentConfig } from "../config.ts";
+
+/**
+ * Maximum number of entries scanned in the binaries directory, which is never pruned; the total size covers only these.
+ */
+export const BINARIES_LISTED_MAX = 4_096;
 
 export type Vitals = Heartbeat["vitals"];
 

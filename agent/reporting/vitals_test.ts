@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
-import { PATHS } from "../../testing/samples/agent_samples.ts";
+import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
+import { PATHS } from "../../testing/samples/agent_samples.ts";
 import { certificatesExpireMs, diskProblem, tokenExpiresMs } from "./vitals.ts";
 
 Deno.test("diskProblem() names a disk that turned read-only, and finds nothing wrong with a full or an empty one", async () => {

@@ -7,22 +7,25 @@
  */
 import { decodeBytes, integer, object, optional, text } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
-import {
-  SECRET_FILE_MAX_BYTES,
-  TOKEN_RENEWAL_GRACE_MS,
-  TOKEN_RETRY_MAX_MS,
-  TOKEN_RETRY_MIN_MS,
-  TOKEN_WAIT_MS,
-} from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import type { TokenSource } from "../../lib/bus/nats_settings.ts";
+import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
 import { requestedWaitMs } from "../../lib/identity/issuer.ts";
 import type { AccessToken } from "../../lib/identity/token_request.ts";
 import type { Logger } from "../../lib/log.ts";
+
+/** How long a login waits for a new token while the previous one is valid, in ms: a few slow round trips. */
+export const TOKEN_WAIT_MS = 2_000;
+/** Ceiling of the first pause after a failed renewal, in ms. */
+const TOKEN_RETRY_MIN_MS = 5_000;
+/** Ceiling of later pauses, and the interval between renewals while logins fail, in ms: it spares the issuer. */
+export const TOKEN_RETRY_MAX_MS = 5 * 60_000;
+/** How long renewals may fail before a device reports it, in ms. In a large fleet some request has always just failed. */
+export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 
 /** Where the token survives a restart of the agent, in case the issuer is unreachable then. */
 interface TokenStore {

@@ -1,12 +1,11 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { TOKEN_RENEWAL_GRACE_MS, TOKEN_RETRY_MAX_MS, TOKEN_WAIT_MS } from "../../contracts/limits.ts";
 import { BusConnectError } from "../../lib/bus/bus_error.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { IssuerRefusal } from "../../lib/identity/issuer.ts";
 import { silentLogger as log } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { TokenKeeper } from "./token_keeper.ts";
+import { TOKEN_RENEWAL_GRACE_MS, TOKEN_RETRY_MAX_MS, TOKEN_WAIT_MS, TokenKeeper } from "./token_keeper.ts";
 
 const LIFETIME_MS = 3_600_000;
 

@@ -8,7 +8,7 @@ import {
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { DETAIL_MAX_CHARS, LAST_DRAIN_MAX_BYTES } from "../../contracts/limits.ts";
+import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { type DurablePhase, UPDATER_ERROR_CODES } from "../../contracts/updater_protocol.ts";
 import {
   attemptOf,
@@ -19,6 +19,7 @@ import {
   uuidOf,
   viewOf,
 } from "../../testing/samples/agent_samples.ts";
+import { LAST_DRAIN_MAX_BYTES } from "../drain.ts";
 import {
   decideMirror,
   identityOf,

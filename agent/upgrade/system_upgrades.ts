@@ -8,9 +8,7 @@
  */
 import { BUCKETS, systemUpgradeFilter, systemUpgradeKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
-import { SYSTEM_INTENTS_MAX } from "../../contracts/limits_system_upgrade.ts";
-import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits_tasks.ts";
+import { SOCKET_STATUS_TIMEOUT_MS, SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   type FirstHeartbeat,
   isTerminalSystemPhase,
@@ -38,6 +36,9 @@ import {
   type ValidSystemIntent,
 } from "./system_rules.ts";
 import { type Deferral, errorDeferral } from "./updater_client.ts";
+
+/** Maximum number of system upgrade intents that an agent tracks; the operator removes each when its run ends. */
+export const SYSTEM_INTENTS_MAX = 256;
 
 interface SystemUpgradesOptions extends ReconcilerOptions {
   readonly heartbeats: Pick<HeartbeatLoop, "acknowledgedSince" | "wake">;

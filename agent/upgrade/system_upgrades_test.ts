@@ -1,9 +1,10 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { CLOCK_EARLIEST_MS, UPDATER_POLL_IDLE_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
-import { runUid } from "../../testing/samples/ledger_samples.ts";
+import { CLOCK_EARLIEST_MS, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { FakeSystemDevice, SystemUpgradeLife } from "../../testing/agent/system_upgrade_loop.ts";
+import { runUid } from "../../testing/samples/ledger_samples.ts";
+import { UPDATER_POLL_IDLE_MS } from "../config.ts";
 
 async function onDevice(test: (device: FakeSystemDevice, life: SystemUpgradeLife) => Promise<void>): Promise<void> {
   const device = await new FakeSystemDevice().prepare();

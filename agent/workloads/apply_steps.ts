@@ -7,7 +7,6 @@ import { containerContent, type ContentHealthCheck } from "../../contracts/conta
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { CONTAINER_LOOK_MS, WORKLOAD_SETTLE_MS } from "../../contracts/limits.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { exposureText } from "../../contracts/workload_rules.ts";
 import { pause } from "../../lib/async.ts";
@@ -21,6 +20,11 @@ import type { ImagePuller } from "./images.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import { type Problem, shouldStart, slotKey, type SlotPlan, type Step } from "./plan_containers.ts";
 import { canRepair } from "./repair_check.ts";
+
+/** Delay before checking containers after a change, in ms: most broken ones exit by then. */
+export const WORKLOAD_SETTLE_MS = 5_000;
+/** Interval between checks of a new container that has yet to prove itself, in ms. */
+const CONTAINER_LOOK_MS = 1_000;
 
 interface ApplyOptions {
   readonly engine: ContainerEngine;

@@ -5,15 +5,11 @@
  * @module
  */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import {
-  CONTAINER_PROVEN_MS,
-  CONTAINER_STOP_MAX_S,
-  DRAIN_MUTATION_TIMEOUT_MS,
-  REPLACE_RETRY_MS,
-  REPLACE_TRIES_MAX,
-} from "../../contracts/limits.ts";
-import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS } from "../config.ts";
+import { REPLACE_RETRY_MS, REPLACE_TRIES_MAX } from "./slot_history.ts";
 
 const OLD = containerOf("app");
 const NEW = containerOf("app", { command: ["/bin/srve"] });

@@ -6,9 +6,10 @@
  */
 import { desiredStateFilter } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS, NOTICE_READS_MAX } from "../../contracts/limits.ts";
+import { DESIRED_ENTRIES_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
+import { NOTICE_READS_MAX } from "../../lib/bus/notice_follower.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";

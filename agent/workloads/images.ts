@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { FETCHED_IMAGES_MAX } from "../../contracts/limits.ts";
 import { onAbort } from "../../lib/async.ts";
+import { FETCHED_IMAGES_MAX } from "../config.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { FetchedImage } from "./kept_workloads.ts";
 

@@ -1,9 +1,8 @@
 /** Images of a device whose deployment changes again and again. */
 import { assertEquals } from "@std/assert";
-import { UNUSED_IMAGES_KEPT } from "../../contracts/limits.ts";
-import { WORKLOAD_RESYNC_MS } from "../../contracts/limits_deployments.ts";
-import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
+import { UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../config.ts";
 import { engineError } from "../podman/engine_error.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;

@@ -20,16 +20,19 @@ import {
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
 import { detail } from "../../contracts/formats.ts";
-import {
-  DEVICE_CONTAINERS_MAX,
-  FETCHED_IMAGES_MAX,
-  IMAGE_MAX_CHARS,
-  KEPT_WORKLOADS_MAX_BYTES,
-  PLACE_TEXT_MAX_CHARS,
-} from "../../contracts/limits.ts";
+import { DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
+import { FETCHED_IMAGES_MAX } from "../config.ts";
+
+/** Maximum length of a container's key or digests in `workloads.json`, in characters. */
+const PLACE_TEXT_MAX_CHARS = 1_024;
+/**
+ * Maximum size of `workloads.json`, in bytes: as many images and refused containers as there may be, with their longest
+ * texts.
+ */
+const KEPT_WORKLOADS_MAX_BYTES = 4 * 1_024 * 1_024;
 
 export const KEPT_WORKLOADS_SCHEMA = 1;
 

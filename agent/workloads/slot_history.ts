@@ -4,18 +4,23 @@
  *
  * @module
  */
-import {
-  REPLACE_RETRY_LATE_MS,
-  REPLACE_RETRY_MS,
-  REPLACE_TRIES_MAX,
-  RESTART_STABLE_MS,
-  WORKLOAD_RETRY_MAX_MS,
-  WORKLOAD_RETRY_MIN_MS,
-} from "../../contracts/limits.ts";
 import { backoffMs } from "../../lib/deadline.ts";
+import { WORKLOAD_RETRY_MAX_MS, WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { Ownership } from "./container_labels.ts";
 import type { KeptRollback } from "./kept_workloads.ts";
 import { type Problem, slotKey, type SlotPlan } from "./plan_containers.ts";
+
+/**
+ * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,
+ * so there are only enough to get past a transient fault.
+ */
+export const REPLACE_TRIES_MAX = 3;
+/** Interval between the early replacement tries, in ms. */
+export const REPLACE_RETRY_MS = 60 * 60_000;
+/** Interval between later replacement tries, in ms: the agent never gives up. */
+const REPLACE_RETRY_LATE_MS = 24 * 60 * 60_000;
+/** How long a container must run after an unexpected restart to count as healthy again, in ms. */
+export const RESTART_STABLE_MS = 3 * 60_000;
 
 interface Rollback {
   /** The deployment's generation; a new one resets the count. */

@@ -5,10 +5,10 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { REPLACE_RETRY_MS } from "../../contracts/limits.ts";
-import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { engineError } from "../podman/engine_error.ts";
+import { REPLACE_RETRY_MS } from "./slot_history.ts";
 
 const KEPT = entryOf(3, [containerOf("kept")]);
 const BEFORE = [entryOf(1, [containerOf("app"), containerOf("gone")]), entryOf(2, [containerOf("orphan")]), KEPT];

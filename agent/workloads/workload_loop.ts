@@ -7,14 +7,15 @@
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { HEARTBEAT_INTERVAL_MS, WORKLOAD_RETRY_MIN_MS, WORKLOAD_SETTLE_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import { WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { Blockers } from "../reporting/blockers.ts";
-import { type Applied, applySteps } from "./apply_steps.ts";
+import { type Applied, applySteps, WORKLOAD_SETTLE_MS } from "./apply_steps.ts";
 import { LABELS, type Ownership } from "./container_labels.ts";
 import { ContainerSurvey } from "./container_survey.ts";
 import { awaitsHealth, deploymentViews } from "./deployment_view.ts";

@@ -1,8 +1,8 @@
 import { assert, assertEquals, assertGreater, assertLess, assertStringIncludes } from "@std/assert";
-import { WORKLOAD_RESYNC_MS, WORKLOAD_RETRY_MAX_MS } from "../../contracts/limits.ts";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { settle } from "../../testing/fakes/fake_clock.ts";
 import { containerOf, entryOf, IMAGE, madeFrom } from "../../testing/samples/workload_samples.ts";
-import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { WORKLOAD_RESYNC_MS, WORKLOAD_RETRY_MAX_MS } from "../config.ts";
 
 const APP = containerOf("app");
 

@@ -4,14 +4,13 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { WATCH_RECHECK_MS } from "../../contracts/limits.ts";
+import { WATCH_RECHECK_MS } from "../../lib/bus/notice_follower.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
 import type { LineServer } from "../measure/line_server.ts";
 import { forgetPeak } from "../measure/process_memory.ts";
 import { cpuS, deviceMessages, liveMib, memoryOf, MIB, nowS, serverCounts, sum, wireBytes } from "./meters.ts";
-import { type Readings, renderNumber } from "./report.ts";
 import {
   areWatchesCurrent,
   type FleetRun,
@@ -25,6 +24,7 @@ import {
   until,
   untilOnline,
 } from "./processes.ts";
+import { type Readings, renderNumber } from "./report.ts";
 
 const SETTLE_S = WATCH_RECHECK_MS / 1_000;
 const HOUR_S = 3_600;

@@ -6,17 +6,16 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import { DASHBOARD_RUNS_MAX } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
+import { phaseTone } from "../../fleet/devices/sections.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { explainChanges } from "../../fleet/releases/history.ts";
-import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";
-import { tickOutcomes } from "../../fleet/schedules/history.ts";
-import { phaseTone } from "../../fleet/devices/sections.ts";
 import { type Description, placementFields } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { explainChanges } from "../../fleet/releases/history.ts";
+import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { tickOutcomes } from "../../fleet/schedules/history.ts";
 import { actionsFor, APPLY } from "../actions.ts";
 import { advicePanel, cell, description, paged, table } from "../parts/blocks.ts";
 import { controls, findingCard } from "../parts/findings.ts";
@@ -37,6 +36,9 @@ import {
 } from "../parts/markup.ts";
 import type { Visit } from "../visit.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
+
+/** Ended runs per page. */
+export const DASHBOARD_RUNS_MAX = 50;
 
 interface Extras<R> {
   /** Above the description. */

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { DASHBOARD_RUNS_MAX } from "../../contracts/limits.ts";
 import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
@@ -28,7 +27,7 @@ import {
   withQuery,
 } from "../parts/markup.ts";
 import type { Visit } from "../visit.ts";
-import { resourceTable } from "./resource.ts";
+import { DASHBOARD_RUNS_MAX, resourceTable } from "./resource.ts";
 
 type Run = TaskHistoryRecord;
 

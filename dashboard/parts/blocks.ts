@@ -3,10 +3,12 @@
  *
  * @module
  */
-import { DASHBOARD_ROWS_MAX } from "../../contracts/limits.ts";
 import type { Advice, Block, CellValue, Column } from "../../fleet/display/blocks.ts";
 import type { Visit } from "../visit.ts";
 import { type Content, h, link, type Markup, number, panel, withQuery } from "./markup.ts";
+
+/** Devices or resources per page: small enough to refresh on a phone. */
+const DASHBOARD_ROWS_MAX = 100;
 
 export function cell(value: CellValue): Content {
   if (value === undefined) return h`<span class="faint">–</span>`;

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../../contracts/limits.ts";
 import { age } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../live_fleet.ts";
 import type { Visit } from "../visit.ts";
 import { amount, type Content, h, type Markup, timeText } from "./markup.ts";
 

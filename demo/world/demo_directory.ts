@@ -4,8 +4,8 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import { UNIX_SOCKET_PATH_MAX_BYTES } from "../../contracts/limits.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
+import { UNIX_SOCKET_PATH_MAX_BYTES } from "../../updater/socket/request_server.ts";
 
 /**
  * Makes a fresh directory in the temporary folder.

@@ -21,13 +21,14 @@ import { historyFilter, type RolloutHistoryRecord, rolloutHistoryRecord } from "
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
-  HEARTBEATS_ONE_BY_ONE_MAX,
-  SNAPSHOT_STALL_TIMEOUT_MS,
   SYSTEM_ATTEMPT_MAX_BYTES,
   SYSTEM_STATUS_MAX_BYTES,
 } from "../../contracts/limits.ts";
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
+import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
+import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import type {
   DeploymentOnDevice,
   DeploymentScope,
@@ -41,8 +42,9 @@ import type {
 } from "../fleet_access.ts";
 import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../tasks/plan.ts";
 import type { LeftOutDevice } from "../tasks/targets.ts";
-import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
-import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+
+/** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
+export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
 export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
   if (entry === null || entry === undefined) return { kind: "absent" };

@@ -4,13 +4,7 @@
  * @module
  */
 import type { DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
-import {
-  CREDENTIALS_EXPIRY_WARNING_MS,
-  INSTALL_RESERVE_BYTES,
-  INTENT_PENDING_WARNING_MS,
-  NOT_RETRIED_MAX,
-  STALE_AFTER_HEARTBEATS,
-} from "../../contracts/limits.ts";
+import { INSTALL_RESERVE_BYTES, NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/limits.ts";
 import type { ReadinessStep } from "../../contracts/readiness.ts";
 import type { SystemUpgradeReason } from "../../contracts/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
@@ -18,10 +12,17 @@ import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
-import { activeHolds, holdText } from "./holds.ts";
-import { fullDisks, isClockWrong } from "../vitals.ts";
-import type { DeviceDetails } from "./sections.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
+import { fullDisks, isClockWrong } from "../vitals.ts";
+import { activeHolds, holdText } from "./holds.ts";
+import type { DeviceDetails } from "./sections.ts";
+
+/**
+ * How long an online device may leave an intent unanswered before `fleetctl` warns, in ms: it normally reacts at once.
+ */
+export const INTENT_PENDING_WARNING_MS = 2 * 60_000;
+/** How long before credentials or certificates expire `fleetctl` warns, in ms: two weeks. */
+export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * 60_000;
 
 const AGENT_CONFIG = "/etc/harmony-fleet/agent.json";
 const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;

@@ -1,17 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
 import type { DeploymentReason } from "../../contracts/fleet_deployment.ts";
-import {
-  CLOCK_SKEW_MAX_MS,
-  CREDENTIALS_EXPIRY_WARNING_MS,
-  INSTALL_RESERVE_BYTES,
-  INTENT_PENDING_WARNING_MS,
-} from "../../contracts/limits.ts";
+import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
-import { deviceAdvice, workloadAdvice } from "./advice.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS, workloadAdvice } from "./advice.ts";
 import type { DeviceDetails } from "./sections.ts";
 
 function view(status: Partial<DeviceStatus> | null, changes: Partial<DeviceDetails> = {}): DeviceDetails {

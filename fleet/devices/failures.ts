@@ -11,8 +11,12 @@ import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { EARLIER_FAILURES_MAX, FAILED_IDENTITIES_MAX, HISTORY_ERROR_MAX_CHARS } from "../../contracts/limits.ts";
-import { NOT_RETRIED_MAX } from "../../contracts/limits_artifacts.ts";
+import {
+  EARLIER_FAILURES_MAX,
+  FAILED_IDENTITIES_MAX,
+  HISTORY_ERROR_MAX_CHARS,
+  NOT_RETRIED_MAX,
+} from "../../contracts/limits.ts";
 
 /** The failures recorded in a device's status. */
 export interface FailureMemory {

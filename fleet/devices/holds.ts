@@ -5,7 +5,9 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DeviceHold } from "../../contracts/hold.ts";
-import { HOLD_LOOK_MS } from "../../contracts/limits.ts";
+
+/** Longest wait between two checks of a hold, in ms: timers neither span months nor notice a stepped clock. */
+const HOLD_LOOK_MS = 600_000;
 
 export interface ActiveHold extends DeviceHold {
   /** Set on the device, where alone it can be ended early. */

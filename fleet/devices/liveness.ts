@@ -7,7 +7,10 @@
  * @module
  */
 import type { Liveness } from "../../contracts/device_resource.ts";
-import { HEARTBEAT_INTERVAL_MS, LIVENESS_OVERDUE_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+
+/** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */
+export const LIVENESS_OVERDUE_MS = 10_000;
 
 /** Time bounds of liveness, in ms. */
 export interface LivenessBounds {

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { Liveness } from "../../contracts/device_resource.ts";
-import { LIVENESS_OVERDUE_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
-import { judgeLiveness, type LivenessFacts, overdueLiveness } from "./liveness.ts";
+import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { judgeLiveness, LIVENESS_OVERDUE_MS, type LivenessFacts, overdueLiveness } from "./liveness.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30, staleAfterMs: 120, lostAfterMs: 1_000 };
 const START = 10_000;

@@ -7,8 +7,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { DEVICE_INFO_SETTLE_MS } from "../../contracts/limits.ts";
-import { type DesiredRelease, releaseTarget } from "../releases/attempt.ts";
+import { type DesiredRelease, DEVICE_INFO_SETTLE_MS, releaseTarget } from "../releases/attempt.ts";
 import { type FailureMemory, type FailureReport, nextFailures } from "./failures.ts";
 
 interface RepairFacts {

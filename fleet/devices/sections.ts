@@ -6,7 +6,6 @@
 import type { AgentUpgradeAttempt, AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
-import { SYSTEM_UPGRADES_LISTED_MAX } from "../../contracts/limits.ts";
 import {
   type CommandReport,
   isTerminalSystemPhase,
@@ -15,6 +14,7 @@ import {
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, type Tone, toned } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import {
@@ -24,7 +24,9 @@ import {
   reportedValue,
   type SystemUpgradeOnDevice,
 } from "../fleet_access.ts";
-import { deploymentStatusColumns } from "../deployments/kind.ts";
+
+/** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */
+export const SYSTEM_UPGRADES_LISTED_MAX = 10;
 
 /** A device and its documents in NATS. */
 export interface DeviceDetails {

@@ -4,7 +4,9 @@
  *
  * @module
  */
-import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
+
+/** Heartbeats in a row that alternate between two machines before a device's id is called shared. */
+export const SHARED_ID_ALTERNATIONS = 3;
 
 /** A heartbeat's position in the sequence of one agent process. */
 export interface Beat {

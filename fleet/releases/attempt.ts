@@ -20,8 +20,14 @@ import {
 } from "../../contracts/agent_release.ts";
 import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
-import { DEVICE_INFO_SETTLE_MS, NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
+import { NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
+
+/**
+ * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
+ * second, but on different streams.
+ */
+export const DEVICE_INFO_SETTLE_MS = 60_000;
 
 /** The release that a device should run, or why there is none. */
 export type DesiredRelease =

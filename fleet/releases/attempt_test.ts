@@ -1,9 +1,15 @@
 import { assert, assertEquals } from "@std/assert";
 import { candidateIdentity, type ReleaseArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
 import { UPGRADE_PHASES } from "../../contracts/agent_upgrade.ts";
-import { DEVICE_INFO_SETTLE_MS, NOT_RETRIED_MAX } from "../../contracts/limits.ts";
+import { NOT_RETRIED_MAX } from "../../contracts/limits.ts";
 import { ARTIFACT, digest, release } from "../../testing/samples/operator_samples.ts";
-import { type AttemptFacts, decideAttempt, type IntentFacts, type UpgradeFacts } from "./attempt.ts";
+import {
+  type AttemptFacts,
+  decideAttempt,
+  DEVICE_INFO_SETTLE_MS,
+  type IntentFacts,
+  type UpgradeFacts,
+} from "./attempt.ts";
 
 const NOW = 1_000_000;
 const A1 = "00000000-0000-4000-8000-000000000001";

@@ -5,9 +5,12 @@
  */
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
-import { DOWNLOAD_COUNTED_MAX_BYTES, UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import { type LatestError, LatestErrors } from "../latest_errors.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
+
+/** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */
+export const DOWNLOAD_COUNTED_MAX_BYTES = 4_096 * 1_024 * 1_024;
 
 /** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
 export const TARGET_STATES = [

@@ -1,8 +1,14 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { DOWNLOAD_COUNTED_MAX_BYTES, UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
 import type { DesiredReason } from "./attempt.ts";
-import { ReleaseCounts, TARGET_STATES, type TargetState, targetState } from "./release_counts.ts";
+import {
+  DOWNLOAD_COUNTED_MAX_BYTES,
+  ReleaseCounts,
+  TARGET_STATES,
+  type TargetState,
+  targetState,
+} from "./release_counts.ts";
 
 function status(reason: DesiredReason, changes: Partial<DeviceStatus> = {}): DeviceStatus {
   return {

@@ -4,11 +4,14 @@
  * @module
  */
 import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.ts";
-import { CANARY_DEFERRAL_MAX_MS, ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
+import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import type { Canary, HoldReason } from "../../contracts/rollout.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
 import { failureOf } from "../releases/release_counts.ts";
+
+/** How long a canary may defer its upgrade before the release is held, in ms. A busy updater is usually free by then. */
+export const CANARY_DEFERRAL_MAX_MS = 600_000;
 
 /** A device as a rollout sees it. */
 export interface DeviceView {

@@ -4,14 +4,14 @@
  *
  * @module
  */
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { BRAKE_FAILURES_MIN, BRAKE_ONE_IN, IN_FLIGHT_MAX, ROLLOUT_IDENTITIES_MAX } from "../../contracts/limits.ts";
+import { IN_FLIGHT_MAX, ROLLOUT_IDENTITIES_MAX } from "../../contracts/limits.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   HOLD_REASONS,
   type HoldReason,
@@ -23,6 +23,11 @@ import { isRefusal } from "../conditions.ts";
 import { partialList } from "../display/format.ts";
 import type { AttemptContent, ClosedGate } from "../releases/attempt.ts";
 import { chooseCanaries, type DeviceView, isAvailable, judgeCanary, withdrawnCanary } from "./canaries.ts";
+
+/** Fewest failed devices that apply the brake: one or two may simply be broken. */
+export const BRAKE_FAILURES_MIN = 3;
+/** The brake applies when more than one in this many finished attempts has failed. */
+const BRAKE_ONE_IN = 10;
 
 /** How many devices a message names. */
 const NAMED_MAX = 3;

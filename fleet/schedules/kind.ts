@@ -5,7 +5,6 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import { TICK_OVERDUE_MS } from "../../contracts/limits.ts";
 import {
   SCHEDULE_UID_LABEL,
   type TaskSchedule,
@@ -15,7 +14,6 @@ import {
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";
 import { age, instantWithAge, joined, withDetail } from "../display/format.ts";
-import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -29,6 +27,10 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { readTicks, recurrenceText, tickText } from "./ticks.ts";
+
+/** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */
+const TICK_OVERDUE_MS = 5 * 60_000;
 
 export const SCHEDULE_KIND: KindDefinition<TaskSchedule> = {
   name: resourceName,

@@ -7,7 +7,6 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { RUN_CLAIM_MS, RUN_REQUEST_LATE_MAX_MS } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { SkipReason, TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
@@ -15,6 +14,11 @@ import { acceptedCondition, type ConditionInput, nextConditions } from "../condi
 import { age } from "../display/format.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { readTicks, type Ticks } from "./ticks.ts";
+
+/** How late a request to run now may still get its run, in ms: long enough to outlast a dead operator's claim. */
+export const RUN_REQUEST_LATE_MAX_MS = 10 * 60_000;
+/** How long only one operator may create a schedule's next run, in ms: well above the time limit of a store write. */
+export const RUN_CLAIM_MS = 4 * 60_000;
 
 /** A tick, or a request to run now. */
 export interface Trigger {

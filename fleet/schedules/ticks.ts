@@ -7,8 +7,12 @@
 import { Cron } from "croner";
 import { decodeError } from "../../contracts/codec.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { TICK_LATE_MAX_MS, TICK_LATE_MAX_PERCENT } from "../../contracts/limits.ts";
 import { type Recurrence, WEEKDAYS } from "../../contracts/task_schedule.ts";
+
+/** How late a tick may still get its run, in percent of the time from it to the next tick. */
+const TICK_LATE_MAX_PERCENT = 25;
+/** Upper limit of that delay, in ms: a quarter of a week would move a night's upgrade into the working day. */
+export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 
 const MINUTE_MS = 60_000;
 const MONTHS = ["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"];

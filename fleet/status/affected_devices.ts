@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
 import type { DeviceProblem } from "../devices/health.ts";
 import { Timeline } from "../rollout/timeline.ts";
+import { NAMED_DEVICES_MAX } from "../tasks/run_state.ts";
 
 export class AffectedDevices {
   readonly #problems = new Map<string, DeviceProblem>();

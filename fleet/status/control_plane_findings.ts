@@ -3,12 +3,15 @@
  *
  * @module
  */
-import { CREDENTIALS_EXPIRY_URGENT_MS, CREDENTIALS_EXPIRY_WARNING_MS } from "../../contracts/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
-import type { ControlPlane, Missing } from "../access/alarms.ts";
-import { age, counted, joined, partialList } from "../display/format.ts";
 import { storeName } from "../access/active_store.ts";
+import type { ControlPlane, Missing } from "../access/alarms.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
+
+/** Time left from which expiring credentials are urgent, in ms: a weekend. Afterwards the device needs a visit. */
+export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
 
 /** What follows when no operator works, whatever keeps it from working. */
 const SYMPTOMS: ReadonlySet<Finding["code"]> = new Set(["OperatorDown", "ScheduleLate", "ReleaseStuck"]);

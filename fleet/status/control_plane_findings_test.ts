@@ -1,10 +1,11 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history.ts";
-import { CREDENTIALS_EXPIRY_URGENT_MS, CREDENTIALS_EXPIRY_WARNING_MS } from "../../contracts/limits.ts";
 import { FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
-import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../access/alarms.ts";
 import { activateStore } from "../access/active_store.ts";
+import { ALARM_VALID_MS, alarmKey, type AlarmOf, type AlarmTopic } from "../access/alarms.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
 

@@ -4,10 +4,15 @@
  * @module
  */
 import type { Device, Liveness } from "../../contracts/device_resource.ts";
-import { FLEET_SILENT_WINDOW_MS, SITE_SILENT_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
-import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
+import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
+import { URGENT_DEVICES_MIN } from "./tally.ts";
+
+/** Time within which that part of the fleet must fall silent, in ms, so that everyday outages do not add up. */
+const FLEET_SILENT_WINDOW_MS = 3_600_000;
+/** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
+const SITE_SILENT_WINDOW_MS = 5 * 60_000;
 
 /** Devices with the same value of this label are assumed to share power and network. */
 export const SITE_LABEL = "site";

@@ -4,27 +4,31 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import {
-  BUCKET_FULL_PERCENT,
-  CREDENTIALS_EXPIRY_URGENT_MS,
-  CREDENTIALS_EXPIRY_WARNING_MS,
-  FLEET_SILENT_PERCENT,
-  LIVENESS_OVERDUE_MS,
-  OPERATOR_DOWN_AFTER_MS,
-  QUARANTINED_URGENT_MIN,
-  RELEASE_FAILING_WINDOW_MS,
-  SILENCE_URGENT_AFTER_MS,
-  SILENCE_URGENT_FOR_MS,
-  URGENT_DEVICES_MIN,
-} from "../../contracts/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
+import { LIVENESS_OVERDUE_MS } from "../devices/liveness.ts";
 import { age, byteSize, counted, joined, partialList } from "../display/format.ts";
 import { KINDS } from "../kinds/registry.ts";
 import { runDeadlineMs, someNames } from "../tasks/run_state.ts";
+import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
+import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
+import { URGENT_DEVICES_MIN } from "./tally.ts";
+import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
+
+/** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */
+export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
+/** How long devices must stay silent before it is urgent, in ms: longer than a reboot of theirs or their router's. */
+const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
+/** Percentage of the fleet above which newly silent devices suggest a central cause. */
+export const FLEET_SILENT_PERCENT = 5;
+/** Devices quarantined in that time that make it urgent. It is low, because each one needs a visit. */
+export const QUARANTINED_URGENT_MIN = 2;
+/** Percentage of its size above which a bucket is urgent: sweeping has not helped, and writes will soon fail. */
+export const BUCKET_FULL_PERCENT = 90;
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
   return [operatorDown, silence, quarantined, credentials, fullBuckets]

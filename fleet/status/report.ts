@@ -7,7 +7,6 @@
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { Liveness } from "../../contracts/device_resource.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
-import { PACE_WINDOW_MS, URGENT_DEVICES_MIN } from "../../contracts/limits.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { releaseState } from "../releases/kind.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
@@ -18,8 +17,11 @@ import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { resourceFindings } from "./resource_findings.ts";
 import { isStopped, rolloutFindings } from "./rollout_findings.ts";
-import { type CommonTrait, Tally } from "./tally.ts";
+import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "./tally.ts";
 import { taskFindings } from "./task_findings.ts";
+
+/** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
+const PACE_WINDOW_MS = 30 * 60_000;
 
 /** The progress of a release or a run. */
 export interface Activity {

@@ -3,25 +3,29 @@
  *
  * @module
  */
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import {
-  DEPLOYMENT_FAILING_AFTER_MS,
-  DEPLOYMENT_FAILING_PERCENT,
-  RELEASE_FAILING_PERCENT,
-  RELEASE_FAILING_WINDOW_MS,
-  RELEASE_STUCK_AFTER_MS,
-  URGENT_DEVICES_MIN,
-} from "../../contracts/limits.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab } from "../display/format.ts";
 import { effectiveHold, problemText, releaseState } from "../releases/kind.ts";
-import { deploymentState } from "../deployments/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { someNames } from "../tasks/run_state.ts";
 import { conditionOf, failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
+import { URGENT_DEVICES_MIN } from "./tally.ts";
+
+/** How far back a release's failures count as happening now, in ms. */
+export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
+/** Percentage of the attempts ended in that time above which failures are more than bad luck. */
+export const RELEASE_FAILING_PERCENT = 2;
+/** How long online devices may wait for a release while none is upgrading, in ms. */
+export const RELEASE_STUCK_AFTER_MS = 3_600_000;
+/** Percentage of a deployment's targets above which failures are urgent. */
+export const DEPLOYMENT_FAILING_PERCENT = 10;
+/** How long a deployment must be failing before it is urgent, in ms: devices retry by themselves. */
+export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
 
 /** How long a healthy device may take to get a deployment ready, in ms: longer than a slow pull. */
 export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;

@@ -4,14 +4,16 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { REBOOT_OVERDUE_MS } from "../../contracts/limits.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { isHeld } from "../devices/health.ts";
 import { type Absence, absenceOf } from "../tasks/absence.ts";
 import type { TaskPlan } from "../tasks/plan.ts";
 import { systemUpgrade } from "../tasks/system_upgrade.ts";
 import type { LeftOutDevice } from "../tasks/targets.ts";
-import { isHeld } from "../devices/health.ts";
 import { type CommonTrait, Tally } from "./tally.ts";
+
+/** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */
+export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /** Why a target gave no result in time. */
 export type Miss = "offline" | "unanswered" | "unfinished";

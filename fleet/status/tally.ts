@@ -4,14 +4,17 @@
  * @module
  */
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
-import {
-  TRAIT_FAILED_PERCENT,
-  TRAIT_SUCCEEDED_PERCENT,
-  TRAIT_SUCCESSES_MIN,
-  URGENT_DEVICES_MIN,
-} from "../../contracts/limits.ts";
 import { type Outcome, Outcomes } from "../rollout/outcomes.ts";
 import { addCount } from "../rollout/timeline.ts";
+
+/** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */
+export const URGENT_DEVICES_MIN = 3;
+/** Percentage of the failed devices that must share a trait for it to be reported. */
+const TRAIT_FAILED_PERCENT = 80;
+/** Highest percentage of the successful devices that may have that trait too. */
+const TRAIT_SUCCEEDED_PERCENT = 30;
+/** Successful devices needed for that comparison. With fewer, any trait looks guilty. */
+const TRAIT_SUCCESSES_MIN = 10;
 
 /** Something that most failed devices have and few successful ones do, with the number of devices that have it. */
 export interface CommonTrait {

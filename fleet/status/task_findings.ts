@@ -3,24 +3,26 @@
  *
  * @module
  */
-import {
-  NAMED_DEVICES_MAX,
-  REBOOTS_OVERDUE_URGENT_MIN,
-  RUN_FAILED_SHOWN_MS,
-  SCHEDULE_LATE_AFTER_MS,
-  SILENCE_URGENT_FOR_MS,
-} from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { counted, partialList } from "../display/format.ts";
-import { taskAdvice } from "../tasks/kind.ts";
 import { sameJson } from "../same_json.ts";
+import { taskAdvice } from "../tasks/kind.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
-import { isTimeout, someNames } from "../tasks/run_state.ts";
+import { isTimeout, NAMED_DEVICES_MAX, someNames } from "../tasks/run_state.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import type { Miss, RunTally } from "./run_tally.ts";
+
+/** How long a silence stays urgent, in ms. After half a day it is the day's median, and no longer news. */
+export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
+/** Devices of one run that must be overdue before the upgrade itself is suspect. */
+export const REBOOTS_OVERDUE_URGENT_MIN = 5;
+/** How long a failed run or a skipped tick is reported, in ms: from Friday night until Monday. */
+const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
+/** How long a schedule's tick may stay unhandled, in ms: longer than a restart of the operator. */
+export const SCHEDULE_LATE_AFTER_MS = 15 * 60_000;
 
 export function taskFindings(view: FleetView, nowMs: number): Finding[] {
   return [

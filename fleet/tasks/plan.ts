@@ -7,7 +7,7 @@ import { leftOutKey, planChunkKey, runKey } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { PLAN_CHUNKS_AT_ONCE, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
+import { TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   TASK_PLAN_SCHEMA,
   type TaskLeftOut,
@@ -21,6 +21,9 @@ import {
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { workloadOf } from "./registry.ts";
 import type { LeftOutDevice, RunTargets } from "./targets.ts";
+
+/** Chunks of a plan that are read or written at a time: enough to hide round trips, few enough to hold in memory. */
+export const PLAN_CHUNKS_AT_ONCE = 8;
 
 export interface TaskPlan {
   readonly manifest: TaskPlanManifest;

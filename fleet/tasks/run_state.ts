@@ -5,7 +5,6 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { NAMED_DEVICES_MAX } from "../../contracts/limits.ts";
 import {
   isTerminalRun,
   TASK_RUN_REASONS,
@@ -17,6 +16,9 @@ import {
   type TaskRunStatus,
 } from "../../contracts/task_run.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
+
+/** Maximum number of devices named in a run's error; the rest are only counted. */
+export const NAMED_DEVICES_MAX = 5;
 
 /** Canaries are released first. */
 export type Wave = "canaries" | "others";

@@ -6,7 +6,7 @@
 import { defined } from "../../contracts/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   agentLayer,
   archesOfIndex,
@@ -27,6 +27,7 @@ import { RegistrySession } from "../../lib/oci/registry_session.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import type { Report } from "../render/terminal.ts";
 import { artifactKind } from "./artifact_kind.ts";
+import { ARTIFACT_HEAD_BYTES } from "./push_plan.ts";
 
 /** What a device of one architecture would find. */
 export interface InspectedAgent {

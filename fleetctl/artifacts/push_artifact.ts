@@ -8,16 +8,7 @@
  */
 import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import {
-  FLEETCTL_REPEAT_MAX_MS,
-  OCI_MANIFEST_MAX_BYTES,
-  OCI_REDIRECTS_MAX,
-  PUSH_PIECE_BYTES,
-  PUSH_PIECE_MAX_BYTES,
-  PUSH_REQUEST_TIMEOUT_MS,
-  PUSH_STARTS_MAX,
-  PUSH_TIMEOUT_MS,
-} from "../../contracts/limits.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
 import { type OciReference, ociReferenceText, ociTargetName } from "../../contracts/oci_reference.ts";
 import { byteSize } from "../../fleet/display/format.ts";
 import { BusyError, fetchError, statusError } from "../../lib/http/fetch_error.ts";
@@ -29,10 +20,23 @@ import {
   withRetries,
 } from "../../lib/http/fetch_run.ts";
 import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
-import { redirectTarget, referrersTag, RegistrySession } from "../../lib/oci/registry_session.ts";
+import { OCI_REDIRECTS_MAX, redirectTarget, referrersTag, RegistrySession } from "../../lib/oci/registry_session.ts";
 import type { Report } from "../render/terminal.ts";
 import { type PushDocument, type PushPlan, type PushReferrer, withReferrer } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
+
+/** Size of an upload chunk, in bytes: registries behind proxies reject larger ones, and a broken link loses one. */
+export const PUSH_PIECE_BYTES = 4 * 1_024 * 1_024;
+/** Largest chunk that a registry may require, in bytes: it is held in memory. */
+export const PUSH_PIECE_MAX_BYTES = 32 * 1_024 * 1_024;
+/** Maximum number of times a file's upload is started before the link counts as down. */
+export const PUSH_STARTS_MAX = 3;
+/** Upload timeout per chunk's worth of bytes, in ms: 20 KiB/s. */
+export const PUSH_REQUEST_TIMEOUT_MS = 4 * 60_000;
+/** Time for a whole push, in ms: two programs at 50 KiB/s. */
+export const PUSH_TIMEOUT_MS = 60 * 60_000;
+/** Maximum delay before `fleetctl` retries a request to a registry or host, in ms: a person is waiting. */
+export const FLEETCTL_REPEAT_MAX_MS = 1_000;
 
 /** A device's fetch behaviour, with shorter retry delays because a person is waiting. */
 export function fetchOptions({ caFile }: Pick<RegistryAccess, "caFile">): FetchOptions {

@@ -6,7 +6,7 @@
 import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
-import { ARTIFACT_HEAD_BYTES, ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import {
   AGENT_ARTIFACT_TYPE,
   AGENT_LAYER_TYPE,
@@ -23,6 +23,9 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { digestFile } from "../../lib/sha256_stream.ts";
 import { type ArtifactKind, artifactKind } from "./artifact_kind.ts";
+
+/** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
+export const ARTIFACT_HEAD_BYTES = 256;
 
 export interface PushFile {
   readonly path: string;

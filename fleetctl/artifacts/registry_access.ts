@@ -6,8 +6,8 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { readToEnd } from "../../lib/byte_io.ts";
+import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import type { Environment } from "../connection/settings.ts";

@@ -5,25 +5,25 @@
  */
 import type { Command } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
-import { FLEETCTL_PROBLEMS_MAX, HOLD_MAX_S } from "../../contracts/limits.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { counted, joined, withDetail } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
-import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
 import { sameJson } from "../../fleet/same_json.ts";
+import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
+import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
+import { indented } from "../render/description.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import { collect, outputOption, type OutputOptions } from "./arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "./changes/confirm.ts";
 import { type ApplyResult, planApply } from "./changes/plan.ts";
 import { previewApply, renderPreview } from "./changes/preview.ts";
 import { newBinaries, refuseRebuiltVersions } from "./changes/rebuilt_version.ts";
 import { applyInput } from "./changes/write.ts";
-import { EXIT, type ExitCode } from "../errors.ts";
-import type { ManifestInput } from "../manifest/decode_manifest.ts";
-import { type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
-import { indented } from "../render/description.ts";
-import { note, type Terminal, withProgress } from "../render/terminal.ts";
-import { collect, outputOption, type OutputOptions } from "./arguments.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);

@@ -6,7 +6,6 @@
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
 import { isFleetError } from "../../contracts/errors.ts";
 import { labels } from "../../contracts/formats.ts";
-import { COMMAND_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import type { Labels } from "../../fleet/kind.ts";
@@ -14,6 +13,9 @@ import { KINDS, kindsText, namesOfKind } from "../../fleet/kinds/registry.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { nearestName } from "../manifest/nearest_name.ts";
 import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "../render/output.ts";
+
+/** Largest value of `fleetctl --timeout`, in s: an hour. */
+const COMMAND_TIMEOUT_MAX_S = 3_600;
 
 export interface Target<K extends ResourceKind = ResourceKind> {
   readonly kind: K;

@@ -6,7 +6,6 @@
 import { type Command, InvalidArgumentError } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { type Architecture, ARCHITECTURES, version } from "../../contracts/formats.ts";
-import { PUSH_FILES_MAX } from "../../contracts/limits.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../contracts/oci_reference.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { inspectArtifact } from "../artifacts/inspect_artifact.ts";
@@ -24,6 +23,9 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Report, withProgress } from "../render/terminal.ts";
 import { checked, outputOption, type OutputOptions } from "./arguments.ts";
 import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+
+/** Maximum number of files per push: one for each architecture. */
+export const PUSH_FILES_MAX = 2;
 
 const HELP = `
 Examples:

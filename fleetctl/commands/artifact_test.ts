@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { PUSH_FILES_MAX } from "../../contracts/limits.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { PUSH_FILES_MAX } from "./artifact.ts";
 
 const REFERENCE = "oci://registry.example/fleet/agent:1.5.0";
 

@@ -4,11 +4,13 @@
  * @module
  */
 import { Argument, type Command } from "commander";
-import { COMPLETION_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { complete, FILES, type ListResources } from "../completion/candidates.ts";
 import { SCRIPTS } from "../completion/scripts.ts";
 import { EXIT } from "../errors.ts";
 import type { CommandRunner } from "./runner.ts";
+
+/** How long shell completion waits for the fleet, in ms: the prompt is frozen meanwhile. */
+const COMPLETION_TIMEOUT_MS = 5_000;
 
 const HELP = `
 Completes commands and options, and the names, labels and groups in your fleet.

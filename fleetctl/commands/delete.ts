@@ -6,16 +6,15 @@
 import type { Command } from "commander";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
-import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { writeOnce } from "./changes/write.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../fleet/resource_store.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import { kindArgument, namedTargetOf, type Target } from "./arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
+import { conflictError } from "./changes/plan.ts";
+import { writeOnce } from "./changes/write.ts";
 import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 

@@ -1,13 +1,13 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, planChunkKey, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
-import { SYSTEM_UPGRADES_LISTED_MAX } from "../../contracts/limits.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
+import { SYSTEM_UPGRADES_LISTED_MAX } from "../../fleet/devices/sections.ts";
 import { planDocuments } from "../../fleet/tasks/plan.ts";
-import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
-import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
-import { taskRun } from "../../testing/samples/task_samples.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
 import { describeCommand } from "./describe.ts";
 
 const uidOf = (index: number) => `00000000-0000-4000-8000-${String(index).padStart(12, "0")}`;

@@ -4,7 +4,6 @@
  * @module
  */
 import type { Command } from "commander";
-import { FLEETCTL_PROBLEMS_MAX } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
@@ -13,6 +12,7 @@ import { storedDocument } from "../../fleet/kinds/unreadable.ts";
 import type { MalformedChange, ResourceOf, UnreadableResource } from "../../fleet/resource_store.ts";
 import { isUnreadable } from "../../fleet/stores/unreadable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";

@@ -6,22 +6,29 @@
 import { type Command, Option } from "commander";
 import { defined } from "../../contracts/defined.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { FLEETCTL_PROBLEMS_MAX, IMPORT_CONCURRENCY, IMPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
+import { storeName } from "../../fleet/access/active_store.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { OnMalformed, ResourceInput, ResourceStore } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { storeProblem } from "../../fleet/status/control_plane_findings.ts";
 import { IF_IT_HAD_DEVICES } from "../../fleet/status/headline.ts";
-import { storeName } from "../../fleet/access/active_store.ts";
-import type { OnMalformed, ResourceInput, ResourceStore } from "../../fleet/resource_store.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { exportedItem, MOVED_KINDS, type MovedResource, readExport, renumbered } from "../manifest/export_file.ts";
+import {
+  exportedItem,
+  IMPORT_MAX_BYTES,
+  MOVED_KINDS,
+  type MovedResource,
+  readExport,
+  renumbered,
+} from "../manifest/export_file.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { type ChangeOptions, readFleet } from "./changes/confirm.ts";
 import type { FleetState } from "./changes/impact.ts";
@@ -30,6 +37,9 @@ import { deletedDeployments, previewTakeover, reviewTakeover } from "./changes/t
 import { retryOverwrite, writeOnce } from "./changes/write.ts";
 import { deleteResource } from "./delete.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
+
+/** Devices that `fleetctl import` writes at once. An API server lets a person have about 50 requests in flight. */
+const IMPORT_CONCURRENCY = 16;
 
 const HELP = `
 Examples:

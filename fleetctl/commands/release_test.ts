@@ -1,13 +1,12 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { type Device, type DeviceStatus, LIVENESS } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { CONFLICT_RETRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../fleet/releases/attempt.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../fleet/releases/device_list.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
-import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/resource_store.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { changeRelease } from "./release.ts";

@@ -7,11 +7,11 @@ import { basename } from "node:path";
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { ChangeAuthor } from "../../contracts/history.ts";
-import { FLEETCTL_PROBLEMS_MAX, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import type { FleetAccess } from "../../fleet/fleet_access.ts";
-import { recordingStore } from "../../fleet/releases/history.ts";
-import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { storeName } from "../../fleet/access/active_store.ts";
+import type { FleetAccess } from "../../fleet/fleet_access.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { recordingStore } from "../../fleet/releases/history.ts";
 import type { OnMalformed } from "../../fleet/resource_store.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
@@ -25,6 +25,7 @@ import {
   secretFileOf,
 } from "../connection/settings.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 
 /** Everything outside the process that `fleetctl` touches. */

@@ -4,7 +4,6 @@
  * @module
  */
 import type { Command } from "commander";
-import { RUN_REQUEST_LATE_MAX_MS } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
@@ -12,7 +11,7 @@ import { age } from "../../fleet/display/format.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { placementWarnings } from "../../fleet/kind.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import { openRequest, openRunName, runName } from "../../fleet/schedules/schedule_plan.ts";
+import { openRequest, openRunName, RUN_REQUEST_LATE_MAX_MS, runName } from "../../fleet/schedules/schedule_plan.ts";
 import { readTicks, tickText } from "../../fleet/schedules/ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";

@@ -5,7 +5,6 @@
  */
 import type { Command } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
-import { FLEETCTL_PROBLEMS_MAX, WAIT_TIMEOUT_MAX_S } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { CONDITIONS_OF_KIND } from "../../fleet/conditions.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -13,6 +12,7 @@ import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { type ResourceEvent, watchResources } from "../../fleet/stores/store_source.ts";
 import { onAbort } from "../../lib/async.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { renderDescription } from "../render/description.ts";
 import { note } from "../render/terminal.ts";
 import {
@@ -26,6 +26,9 @@ import {
 import { isSelected, notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "./runner.ts";
 import { type Goal, judgeGoal, parseGoal } from "./wait_goal.ts";
+
+/** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */
+const WAIT_TIMEOUT_MAX_S = 1_209_600;
 
 const HELP = `
 For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.

@@ -4,13 +4,16 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { LEADER_WAIT_MS, NATS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { fleetOnBus } from "../../fleet/access/bus_fleet.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import type { OnMalformed } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { NATS_REQUEST_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
 import type { ConnectionSettings } from "./settings.ts";
+
+/** Longest time that `fleetctl` repeats a read while a bucket has no leader, in ms. An election takes 4 to 9 s. */
+const LEADER_WAIT_MS = 15_000;
 
 /** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH` */
 export function openBus(settings: ConnectionSettings): Promise<NatsBus> {

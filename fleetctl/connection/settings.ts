@@ -11,12 +11,11 @@ import { errorText, FleetError } from "../../contracts/errors.ts";
 import {
   ARTIFACT_URL_MAX_CHARS,
   NATS_CONNECT_TIMEOUT_MS,
-  NATS_SERVERS_MAX,
   PATH_MAX_CHARS,
   SHORT_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
 import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fleet/stores/kubernetes/kubeconfig.ts";
-import type { BusAuth } from "../../lib/bus/nats_settings.ts";
+import { type BusAuth, NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
 
 export const DEFAULT_SERVER = "nats://127.0.0.1:4222";

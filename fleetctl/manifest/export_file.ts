@@ -6,13 +6,15 @@
 import { accepts, decodeError, list, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { detail, labels, resourceName } from "../../contracts/formats.ts";
-import { IMPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { annotations, API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { identityAnnotations, resourceIdentity } from "../../contracts/resource_identity.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
+
+/** Maximum size of a file that `fleetctl import` reads, in bytes: 100,000 devices of 4 KiB, twice the usual size. */
+export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
 
 /** Devices first, so that their failures are known before any release is. A run would get a new UID, and run again. */
 export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");

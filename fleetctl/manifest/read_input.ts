@@ -5,7 +5,11 @@
  */
 import { join } from "node:path";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import { MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
+
+/**
+ * Maximum size of one file that `fleetctl apply` reads, in bytes: ten thousand devices with their groups and labels.
+ */
+export const MANIFEST_MAX_BYTES = 4 * 1_024 * 1_024;
 
 const MANIFEST_NAME_REGEXP = /^[^.].*\.(?:ya?ml|json)$/i;
 

@@ -5,16 +5,17 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import {
-  FLEETCTL_PROBLEMS_MAX,
-  MANIFEST_DOCUMENTS_MAX,
-  MANIFEST_MAX_BYTES,
-  RESOURCE_MAX_BYTES,
-} from "../../contracts/limits.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { hiddenCause } from "../../lib/config/written_text.ts";
 import { type DecodedManifest, decodeManifest, type ManifestInput, type ManifestProblem } from "./decode_manifest.ts";
+import { MANIFEST_MAX_BYTES } from "./read_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
+
+/** Maximum number of documents per file that `fleetctl apply` reads. */
+export const MANIFEST_DOCUMENTS_MAX = 10_000;
+/** Maximum number of malformed documents or manifest errors that `fleetctl` lists; more usually share a cause. */
+export const FLEETCTL_PROBLEMS_MAX = 20;
 
 interface DocumentPlace {
   /** As given; `-` is standard input. */

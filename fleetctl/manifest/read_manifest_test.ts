@@ -1,12 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
-import {
-  FLEETCTL_PROBLEMS_MAX,
-  MANIFEST_DOCUMENTS_MAX,
-  MANIFEST_MAX_BYTES,
-  RESOURCE_MAX_BYTES,
-} from "../../contracts/limits.ts";
-import { readManifest, repeatedInputs } from "./read_manifest.ts";
 import { Buffer } from "node:buffer";
+import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { MANIFEST_MAX_BYTES } from "./read_input.ts";
+import { FLEETCTL_PROBLEMS_MAX, MANIFEST_DOCUMENTS_MAX, readManifest, repeatedInputs } from "./read_manifest.ts";
 
 const SHA = "a".repeat(64);
 const RELEASE = `apiVersion: fleet.nationtech.io/v1alpha1

@@ -11,14 +11,19 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.
 import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { instant, sha256Hex, shortText } from "../../contracts/formats.ts";
-import { BACKUP_CHUNK_BYTES } from "../../contracts/limits.ts";
 import { OPERATOR_INFO_KEY } from "../../contracts/operator_info.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { isFollowed } from "../../lib/bus/republish.ts";
 import { readRestoreHold, setRestoreHold } from "../../lib/bus/restore_hold.ts";
-import { readArchive, type StreamFacts, streamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";
+import {
+  BACKUP_CHUNK_BYTES,
+  readArchive,
+  type StreamFacts,
+  streamFacts,
+  writeArchive,
+} from "../../lib/bus/stream_archive.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import type { Folder } from "./folder.ts";

@@ -9,8 +9,14 @@ import { Buffer } from "node:buffer";
 import { createPublicKey, generateKeyPairSync } from "node:crypto";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
-import { AUTHORITY_VALID_DAYS, CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../contracts/limits.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+
+/** Lifetime of the generated CA, in days. Replacing it means visiting every device. */
+const AUTHORITY_VALID_DAYS = 10_950;
+/** Lifetime of a generated server certificate, in days. Its expiry locks out every device. */
+export const CERTIFICATE_VALID_DAYS = 3_650;
+/** A generated certificate is renewed with fewer days left than this, so that a yearly upgrade is enough. */
+export const CERTIFICATE_RENEW_DAYS = 730;
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const DAY_MS = 86_400_000;

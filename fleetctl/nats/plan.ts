@@ -6,9 +6,13 @@
 import { isIP } from "node:net";
 import { type Decoded, decodeError, integer, list, object, optional, refined, text } from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import { ADMINISTRATORS_MAX, FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX, TOKEN_SCOPES_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/callout_settings.ts";
+import { TOKEN_SCOPES_MAX } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
+
+/** Administrators of one control plane; each is a line in every server's configuration. */
+const ADMINISTRATORS_MAX = 100;
 
 /** Where `install.sh --control-plane` keeps the files. */
 export const DEFAULT_FOLDER = "/etc/harmony-control";

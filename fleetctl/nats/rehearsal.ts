@@ -6,10 +6,9 @@
  */
 import { randomBytes } from "node:crypto";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { BACKUP_CHUNK_BYTES, BACKUP_STALL_MS } from "../../contracts/limits.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
-import { type StreamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";
+import { BACKUP_CHUNK_BYTES, BACKUP_STALL_MS, type StreamFacts, writeArchive } from "../../lib/bus/stream_archive.ts";
 
 const TRIAL_PREFIX = "FLEET_RESTORE_TRIAL_";
 

@@ -4,13 +4,7 @@
  * @module
  */
 import { BUCKET_SPECS, bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
-import {
-  CLUSTER_SYNC_INTERVAL_S,
-  LOGIN_TIMEOUT_MS,
-  NATS_CONTROL_LINE_BYTES,
-  SERVER_CONNECTIONS_MIN,
-  SERVER_STORAGE_FACTOR,
-} from "../../contracts/limits.ts";
+import { LOGIN_TIMEOUT_MS, NATS_CONTROL_LINE_BYTES } from "../../contracts/limits.ts";
 import {
   ACCOUNTS,
   fleetAccounts,
@@ -21,6 +15,13 @@ import {
   USERS,
 } from "./accounts.ts";
 import { address, type Plan, serverName, tokenSettingsOf } from "./plan.ts";
+
+/** The lowest `max_connections`, which is the server's default. */
+const SERVER_CONNECTIONS_MIN = 65_536;
+/** Storage limits as a multiple of what the buckets reserve, so that a later release can add buckets. */
+const SERVER_STORAGE_FACTOR = 2;
+/** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
+const CLUSTER_SYNC_INTERVAL_S = 10;
 
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;

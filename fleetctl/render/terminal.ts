@@ -4,10 +4,12 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import { PROGRESS_AFTER_MS } from "../../contracts/limits.ts";
 import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
+
+/** How long `fleetctl` works before it shows progress, in ms. */
+const PROGRESS_AFTER_MS = 2_000;
 
 export type Paint = (text: string, tone: Tone | undefined) => string;
 

@@ -12,7 +12,6 @@ import {
 } from "@nats-io/jetstream";
 import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { BUCKET_CROWDED_PERCENT } from "../../contracts/limits.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
 import { apiError, busError, ServerStorageError } from "./bus_error.ts";
@@ -23,6 +22,9 @@ import type { BucketSpace, BusAdmin, RestoreHold, ServerFacts } from "./port.ts"
 import { republishSettings } from "./republish.ts";
 import { readRestoreHold } from "./restore_hold.ts";
 import { NatsServerFacts } from "./server_facts.ts";
+
+/** Percentage of its size from which a bucket is crowded and swept at once. The rest takes the writes meanwhile. */
+export const BUCKET_CROWDED_PERCENT = 75;
 
 type Setting = keyof StreamConfig;
 

@@ -5,11 +5,11 @@
  */
 import type { Auth, Authenticator } from "@nats-io/nats-core";
 import { errorText } from "../../contracts/errors.ts";
-import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
+import { SECRET_FILE_MAX_BYTES } from "../config/read_config.ts";
 import { writtenSecret } from "../config/written_text.ts";
-import type { BusAuth, Secret } from "./nats_settings.ts";
 import { BusConnectError } from "./bus_error.ts";
 import { jwtAuthenticator, tokenAuthenticator, usernamePasswordAuthenticator } from "./nats_core.ts";
+import type { BusAuth, Secret } from "./nats_settings.ts";
 
 /**
  * The returned authenticator never throws, because the package would close the connection for good. If the file becomes

@@ -10,7 +10,9 @@ import { nkeys } from "@nats-io/nats-core";
 import { Buffer } from "node:buffer";
 import { createPrivateKey, type KeyObject, sign } from "node:crypto";
 import nacl from "tweetnacl";
-import { CALLOUT_SERVER_KEYS_MAX } from "../../contracts/limits.ts";
+
+/** Servers whose shared encryption key a callout keeps. A server has a new one after each start. */
+const CALLOUT_SERVER_KEYS_MAX = 64;
 
 const KINDS = {
   signing: { create: nkeys.createAccount, seedPrefix: "SA", name: "an account" },

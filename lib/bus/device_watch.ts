@@ -7,7 +7,6 @@
 import type { Msg } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { WATCH_REREAD_HEARTBEATS } from "../../contracts/limits.ts";
 import { keySubject, noticeSubject } from "../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { backoffMs, systemClock } from "../deadline.ts";
@@ -17,6 +16,9 @@ import { NoticeFollower } from "./notice_follower.ts";
 import type { BusEntry, WatchEvent } from "./port.ts";
 import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
+
+/** Longest time between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. */
+const WATCH_REREAD_HEARTBEATS = 10;
 
 interface DeviceWatchSource {
   readonly bucket: BucketName;

@@ -4,9 +4,13 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
-import { FAILOVER_PAUSE_MS, FAILOVER_TIMEOUT_MIN_MS } from "../../contracts/limits.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
+
+/** First timeout of a request that may have gone to a dead server of a cluster, in ms: several slow round trips. */
+const FAILOVER_TIMEOUT_MIN_MS = 1_000;
+/** Pause before asking a cluster without a leader again, in ms: short compared with an election. */
+const FAILOVER_PAUSE_MS = 250;
 
 /**
  * A request meant for a dead server is never answered, so attempts within the window time out early. One more attempt

@@ -16,18 +16,7 @@ import {
 } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { absolutePath, shortText } from "../../contracts/formats.ts";
-import {
-  NATS_CONNECT_TIMEOUT_MS,
-  NATS_MAX_PINGS_OUT,
-  NATS_PING_INTERVAL_MS,
-  NATS_RECONNECT_MAX_MS,
-  NATS_RECONNECT_MIN_MS,
-  NATS_REQUEST_TIMEOUT_MS,
-  NATS_SERVERS_MAX,
-  SHORT_TEXT_MAX_CHARS,
-  SNAPSHOT_STALL_TIMEOUT_MS,
-  WATCH_HEARTBEAT_MS,
-} from "../../contracts/limits.ts";
+import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,
@@ -36,6 +25,26 @@ import {
   READ_ONLY_USER,
 } from "../../contracts/subjects.ts";
 import type { BackoffOptions } from "../deadline.ts";
+
+/** First interval between connection attempts, in ms. */
+export const NATS_RECONNECT_MIN_MS = 500;
+/** Longest backoff between connection attempts, in ms: an outage of hours must not become a stampede when it ends. */
+export const NATS_RECONNECT_MAX_MS = 30_000;
+/** Timeout for one JetStream API request, in ms. */
+export const NATS_REQUEST_TIMEOUT_MS = 5_000;
+/** Client ping interval, in ms: a half-dead link is noticed within three of them. */
+export const NATS_PING_INTERVAL_MS = 20_000;
+/** Unanswered pings after which a connection counts as dead. */
+export const NATS_MAX_PINGS_OUT = 2;
+/** A snapshot that makes no progress for this long is an error, in ms. */
+export const SNAPSHOT_STALL_TIMEOUT_MS = 10_000;
+/**
+ * Interval between the server's heartbeats on an idle watch, in ms. Pings detect a dead connection; these detect a lost
+ * consumer on a live one, at the cost of one message per watch and device.
+ */
+export const WATCH_HEARTBEAT_MS = 30_000;
+/** Maximum number of server URLs per configuration. */
+export const NATS_SERVERS_MAX = 16;
 
 const SERVER_URL_REGEXP = /^(?:nats|tls):\/\/(?:\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(?::[0-9]{1,5})?\/?$/;
 
@@ -121,7 +130,7 @@ export type BusAuth =
   /** A NATS credentials file: a user JWT and its nkey seed. */
   | { readonly kind: "credentials"; readonly credentials: Secret };
 
-/** The defaults are in `contracts/limits.ts`; tests shorten them. */
+/** Tests shorten the defaults. */
 export interface BusBounds {
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;

@@ -7,10 +7,18 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
-import { NOTICE_KEYS_MAX, NOTICE_READ_GAP_MS, NOTICE_READS_MAX, WATCH_RECHECK_MS } from "../../contracts/limits.ts";
 import { pause, WakeUp } from "../async.ts";
 import type { Clock } from "../deadline.ts";
 import type { BusEntry } from "./port.ts";
+
+/** Time until the reread after a failed read or a listing, which a lagging replica may have served, in ms. */
+export const WATCH_RECHECK_MS = 10_000;
+/** Pause per read after a notice, in ms: a flood of forged notices causes at most 20 reads a second. */
+export const NOTICE_READ_GAP_MS = 50;
+/** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
+export const NOTICE_READS_MAX = 10;
+/** Keys that a device's watch reads one by one; for more, a consumer needs fewer round trips. */
+export const NOTICE_KEYS_MAX = 16;
 
 /** Identifies a write. The revision alone does not, because a recreated bucket counts from 1 again. */
 type Position = Pick<BusEntry, "revision" | "receivedAtMs">;

@@ -1,9 +1,14 @@
 import { assertEquals, assertLessOrEqual } from "@std/assert";
-import { NOTICE_KEYS_MAX, NOTICE_READ_GAP_MS, NOTICE_READS_MAX, WATCH_RECHECK_MS } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { busError } from "./bus_error.ts";
 import { matchesFilter } from "./key.ts";
-import { NoticeFollower } from "./notice_follower.ts";
+import {
+  NOTICE_KEYS_MAX,
+  NOTICE_READ_GAP_MS,
+  NOTICE_READS_MAX,
+  NoticeFollower,
+  WATCH_RECHECK_MS,
+} from "./notice_follower.ts";
 import type { BusEntry } from "./port.ts";
 
 const REREAD_MS = 300_000;

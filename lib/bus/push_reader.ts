@@ -13,7 +13,6 @@
 import type { Msg, Subscription } from "@nats-io/nats-core";
 import type { BucketName } from "../../contracts/buckets.ts";
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CONSUMER_IDLE_MS, DEVICE_CONSUMER_IDLE_MS } from "../../contracts/limits.ts";
 import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
@@ -22,6 +21,14 @@ import { acrossFailover } from "./failover.ts";
 import { createInbox } from "./nats_core.ts";
 import { OPERATION_HEADER, readNewest } from "./newest.ts";
 import type { BusEntry } from "./port.ts";
+
+/** Time after which the server drops a consumer that nobody listens to, in ms. */
+export const CONSUMER_IDLE_MS = 5_000;
+/**
+ * The same for a device, which may not delete its consumers, in ms. A stream that allows 1,000 consumers can then serve
+ * up to 1,000 listings a second.
+ */
+const DEVICE_CONSUMER_IDLE_MS = 1_000;
 
 const NANOS_PER_MS = 1_000_000;
 

@@ -8,13 +8,15 @@
  *
  * @module
  */
-import {
-  RECONNECT_SPREAD_MAX_MS,
-  RECONNECT_SPREAD_PER_DEVICE_MS,
-  STALLED_DOUBLINGS_MAX,
-} from "../../contracts/limits.ts";
 import { backoffMs } from "../deadline.ts";
 import type { ResolvedBusOptions } from "./nats_settings.ts";
+
+/** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
+export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
+/** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
+export const RECONNECT_SPREAD_MAX_MS = 45_000;
+/** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
+const STALLED_DOUBLINGS_MAX = 2;
 
 /** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
 export type EndCause = "refused" | "stalled" | "expired" | "other";

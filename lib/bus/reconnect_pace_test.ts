@@ -1,7 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { RECONNECT_SPREAD_MAX_MS } from "../../contracts/limits.ts";
 import { seededRandom } from "../../testing/seeded_random.ts";
-import { ReconnectPace } from "./reconnect_pace.ts";
+import { RECONNECT_SPREAD_MAX_MS, ReconnectPace } from "./reconnect_pace.ts";
 
 const BACKOFF = { minMs: 500, maxMs: 30_000, random: () => 1 };
 

@@ -8,8 +8,10 @@ import { once } from "node:events";
 import { connect as connectTcp, isIP } from "node:net";
 import { connect as connectTls, type DetailedPeerCertificate } from "node:tls";
 import { errorText } from "../../contracts/errors.ts";
-import { NATS_INFO_MAX_BYTES } from "../../contracts/limits.ts";
 import { busError } from "./bus_error.ts";
+
+/** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
+export const NATS_INFO_MAX_BYTES = 64 * 1_024;
 
 const DEFAULT_PORT = 4222;
 

@@ -5,11 +5,16 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { SNAPSHOT_HEARTBEAT_MS } from "../../contracts/limits.ts";
-import { busError } from "./bus_error.ts";
 import type { BusCore } from "./bus_core.ts";
+import { busError } from "./bus_error.ts";
 import type { BusEntry } from "./port.ts";
 import { PushReader } from "./push_reader.ts";
+
+/**
+ * Interval between the server's heartbeats on an idle snapshot, in ms. The first one ends a snapshot whose count of
+ * pending messages never reaches zero.
+ */
+export const SNAPSHOT_HEARTBEAT_MS = 250;
 
 export interface SnapshotResult {
   readonly entries: number;

@@ -5,12 +5,16 @@
  * @module
  */
 import type { Msg } from "@nats-io/nats-core";
-import { BACKUP_CHUNK_BYTES, BACKUP_STALL_MS } from "../../contracts/limits.ts";
 import { API_PREFIX } from "../../contracts/subjects.ts";
 import { withDeadline } from "../deadline.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
 import { API_ERROR, apiError, busError } from "./bus_error.ts";
 import { createInbox } from "./nats_core.ts";
+
+/** Size of one message of a backup or restore, in bytes; well below the default `max_payload`. */
+export const BACKUP_CHUNK_BYTES = 131_072;
+/** Longest silence in a backup or restore, in ms. The server unpacks a whole bucket before its last answer. */
+export const BACKUP_STALL_MS = 300_000;
 
 /** In the server's own format. */
 export interface StreamFacts {

@@ -13,12 +13,12 @@ import type { ConnectionOptions, Server } from "@nats-io/nats-core";
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
 import { errorText } from "../../contracts/errors.ts";
-import { NATS_INFO_MAX_BYTES } from "../../contracts/limits.ts";
 import { onAbort } from "../async.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep } from "./bus_error.ts";
-import type { Transport } from "./nats_core.ts";
 import { isLoopback } from "./clear_login.ts";
+import type { Transport } from "./nats_core.ts";
+import { NATS_INFO_MAX_BYTES } from "./server_certificate.ts";
 
 /** The package passes these extra options through to {@link BusTransport}. */
 export interface BusConnectionOptions extends ConnectionOptions {

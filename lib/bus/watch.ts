@@ -5,12 +5,19 @@
  */
 import type { BucketName } from "../../contracts/buckets.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { CLUSTER_WATCH_HEARTBEAT_MS, WATCH_HEARTBEATS_MISSED_MAX } from "../../contracts/limits.ts";
 import { Backoff, onAbort } from "../async.ts";
 import { systemClock } from "../deadline.ts";
 import type { BusCore } from "./bus_core.ts";
 import type { WatchEvent } from "./port.ts";
 import { PushReader } from "./push_reader.ts";
+
+/**
+ * The same interval for the operator and `fleetctl` in a cluster, in ms. A consumer can die with another server while
+ * the connection stays up. Any shorter, and a busy server's pause would make the operator list the whole fleet again.
+ */
+export const CLUSTER_WATCH_HEARTBEAT_MS = 5_000;
+/** Heartbeats that may be missed before a watch restarts. */
+export const WATCH_HEARTBEATS_MISSED_MAX = 2;
 
 type Item = WatchEvent | { readonly kind: "flow-control"; readonly answer: () => void } | { readonly kind: "loss" };
 

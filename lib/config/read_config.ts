@@ -7,10 +7,21 @@
 import type { Decoder } from "../../contracts/codec.ts";
 import { knownProblems, unknownProblems } from "../../contracts/decode_problems.ts";
 import { errorText, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
 import { readToEnd } from "../byte_io.ts";
 import { fileSystemError } from "../durable/file_system.ts";
-import { hiddenCause, parseWrittenJson, type WrittenJson, writtenSecret, writtenText } from "./written_text.ts";
+import {
+  CONFIG_PROBLEMS_MAX,
+  hiddenCause,
+  parseWrittenJson,
+  type WrittenJson,
+  writtenSecret,
+  writtenText,
+} from "./written_text.ts";
+
+/** Maximum size of a configuration file, in bytes. */
+export const CONFIG_MAX_BYTES = 64 * 1_024;
+/** Maximum size of a file with a password, a token or NATS credentials, in bytes. */
+export const SECRET_FILE_MAX_BYTES = 64 * 1_024;
 
 export const MODE_WORLD_WRITABLE = 0o002;
 export const MODE_WORLD_ANY = 0o007;

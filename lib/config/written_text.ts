@@ -4,7 +4,10 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import { CONFIG_PROBLEMS_MAX, JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+
+/** Maximum number of configuration problems listed; the rest are only counted. */
+export const CONFIG_PROBLEMS_MAX = 32;
 
 /** UTF-8, unless a byte-order mark says UTF-16, which Windows editors and PowerShell write. */
 export function textEncoding([first, second]: Uint8Array): string {

@@ -1,9 +1,10 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { parseJson } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, JSON_DEPTH_MAX } from "../../contracts/limits.ts";
+import { JSON_DEPTH_MAX } from "../../contracts/limits.ts";
 import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
-import { parseWrittenJson, writtenSecret, writtenText } from "./written_text.ts";
+import { CONFIG_MAX_BYTES } from "./read_config.ts";
+import { CONFIG_PROBLEMS_MAX, parseWrittenJson, writtenSecret, writtenText } from "./written_text.ts";
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 

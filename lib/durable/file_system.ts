@@ -9,6 +9,9 @@
  */
 import { FleetError, type RetryClass } from "../../contracts/errors.ts";
 
+/** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */
+export const DIGEST_CHUNK_BYTES = 1_024 * 1_024;
+
 /** Kind of a directory entry; links are not followed. */
 export type EntryKind = "file" | "directory" | "link" | "other";
 

@@ -6,9 +6,11 @@
  * @module
  */
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { SYNC_BEHIND_BYTES } from "../../contracts/limits.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { splitPath } from "./path.ts";
+
+/** Bytes written to a large file between background syncs, and so roughly what is left for the final one. */
+const SYNC_BEHIND_BYTES = 8 * 1_024 * 1_024;
 
 function fsyncError(what: string, cause: unknown): FleetError {
   return new FleetError(`Cannot guarantee durability: ${what}: ${errorText(cause)}`, {

@@ -7,9 +7,9 @@
  * @module
  */
 import { constants } from "node:fs";
-import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
 import { readToEnd } from "../byte_io.ts";
 import {
+  DIGEST_CHUNK_BYTES,
   type EntryInfo,
   type EntryKind,
   errnoError,

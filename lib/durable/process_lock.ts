@@ -3,9 +3,11 @@
  *
  * @module
  */
-import { LOCK_TRIES_MAX } from "../../contracts/limits.ts";
 import { requireDeno } from "../runtime.ts";
 import { errnoError, errnoOf, fileSystemError } from "./file_system.ts";
+
+/** Maximum tries to lock a file that keeps being replaced between open and lock. */
+const LOCK_TRIES_MAX = 8;
 
 /** A held lock. */
 export interface ProcessLock {

@@ -8,10 +8,12 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
-import { TEMP_NAME_TRIES_MAX } from "../../contracts/limits.ts";
 import type { FileSystem, WritableFile } from "./file_system.ts";
 import { SyncBehindFile, syncDirectory, syncFile } from "./fsync.ts";
 import { joinPath, splitPath } from "./path.ts";
+
+/** Maximum tries for a unique temporary name; with 64 random bits, only a broken random source needs a second. */
+export const TEMP_NAME_TRIES_MAX = 8;
 
 /** How a file is replaced. */
 export interface ReplaceFileOptions {

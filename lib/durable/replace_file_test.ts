@@ -1,9 +1,15 @@
 import { assert, assertEquals, assertMatch, assertNotEquals, assertRejects } from "@std/assert";
 import { isFleetError } from "../../contracts/errors.ts";
-import { TEMP_NAME_TRIES_MAX } from "../../contracts/limits.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { joinPath, splitPath } from "./path.ts";
-import { randomSuffix, removeStaleTemps, replaceFile, replaceFileWith, tempPath } from "./replace_file.ts";
+import {
+  randomSuffix,
+  removeStaleTemps,
+  replaceFile,
+  replaceFileWith,
+  TEMP_NAME_TRIES_MAX,
+  tempPath,
+} from "./replace_file.ts";
 
 const CONTENT = new TextEncoder().encode("new");
 

@@ -6,7 +6,7 @@
 import { Buffer } from "node:buffer";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Architecture } from "../../contracts/formats.ts";
-import { ARTIFACT_MAX_BYTES, DELTA_INDEX_RETRY_MAX_MS, DELTA_INDEX_TIME_PERCENT } from "../../contracts/limits.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { agentLayer, manifestFor, type OciDescriptor } from "../../contracts/oci_artifact.ts";
 import { ociTargetName, parseOciReference } from "../../contracts/oci_reference.ts";
 import { withDeadline } from "../deadline.ts";
@@ -22,6 +22,11 @@ import {
   decodeBlockIndex,
 } from "./block_index.ts";
 import { transfer, transferSlice, type TransferSource } from "./transfer.ts";
+
+/** Share of a download's time for one try at its index, in percent: enough to outlast one stalled connection. */
+const DELTA_INDEX_TIME_PERCENT = 20;
+/** Maximum delay before an index is requested again, in ms: some hosts answer a missing file with an error page. */
+const DELTA_INDEX_RETRY_MAX_MS = 2_000;
 
 export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
   readonly url: string;

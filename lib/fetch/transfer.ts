@@ -7,14 +7,9 @@
  * @module
  */
 import { type FleetError, isFleetError } from "../../contracts/errors.ts";
-import {
-  DELTA_CHUNK_BYTES,
-  DIGEST_CHUNK_BYTES,
-  FETCH_PROGRESS_MIN_BYTES,
-  FETCH_READ_BYTES,
-} from "../../contracts/limits.ts";
 import { onAbort, pause } from "../async.ts";
 import type { Clock } from "../deadline.ts";
+import { DIGEST_CHUNK_BYTES } from "../durable/file_system.ts";
 import {
   bodyError,
   encodingError,
@@ -25,6 +20,13 @@ import {
 } from "../http/fetch_error.ts";
 import { type FetchRun, pauseBeforeRetry } from "../http/fetch_run.ts";
 import { encodingOf, isPage } from "../http/request.ts";
+
+/** Read buffer for a response body, in bytes: the runtime delivers at most 16 KiB today, but may deliver more later. */
+export const FETCH_READ_BYTES = 64 * 1_024;
+/** Bytes that a connection must deliver to count as progress: a link that repeatedly delivers less is down. */
+export const FETCH_PROGRESS_MIN_BYTES = 256 * 1_024;
+/** Buffer size of a delta download, in bytes: it has several sources, and must fit in a whole download's memory. */
+export const DELTA_CHUNK_BYTES = 256 * 1_024;
 
 export interface TransferSource {
   readonly run: FetchRun;

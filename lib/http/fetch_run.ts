@@ -4,20 +4,22 @@
  * @module
  */
 import { errorText } from "../../contracts/errors.ts";
-import {
-  FETCH_RESUME_MAX_MS,
-  FETCH_RESUME_MIN_MS,
-  FETCH_RESUMES_MAX,
-  FETCH_STALL_TIMEOUT_MS,
-  HTTPS_CONNECT_TIMEOUT_MS,
-  HTTPS_REQUEST_TIMEOUT_MS,
-} from "../../contracts/limits.ts";
+import { HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { onAbort } from "../async.ts";
 import { loweredBound } from "../config/bounds.ts";
 import { backoffMs, type Clock, systemClock } from "../deadline.ts";
 import { BusyError, busyPauseMs, fetchError, type FetchSubject, isRetryable } from "./fetch_error.ts";
 import { createClient } from "./proxy.ts";
 import { trustedAuthorities } from "./trusted_authorities.ts";
+
+/** Consecutive fetch retries without progress before the link counts as down. */
+export const FETCH_RESUMES_MAX = 10;
+/** Upper bound of the first delay before resuming a transfer, in ms. */
+export const FETCH_RESUME_MIN_MS = 500;
+/** Maximum delay before resuming a transfer, in ms: ten of these outlast a router restart. */
+export const FETCH_RESUME_MAX_MS = 15_000;
+/** Idle time after which a connection counts as broken, in ms. It doubles with each try until the first response. */
+export const FETCH_STALL_TIMEOUT_MS = 30_000;
 
 /** Each bound can only lower its built-in limit. */
 export interface FetchBounds {

@@ -5,7 +5,11 @@
  * @module
  */
 import { errorText } from "../../contracts/errors.ts";
-import { CA_BUNDLE_MAX_BYTES, CA_FOLDER_FILES_MAX } from "../../contracts/limits.ts";
+
+/** Maximum size of a CA bundle, in bytes: four times a distribution's full bundle. */
+export const CA_BUNDLE_MAX_BYTES = 1_024 * 1_024;
+/** Maximum number of files read from a CA directory: four times what a distribution ships. */
+export const CA_FOLDER_FILES_MAX = 1_024;
 
 /** Groups of PEM files and directories. In each group, the first path that contains certificates is used. */
 export type AuthorityPlaces = readonly (readonly string[])[];

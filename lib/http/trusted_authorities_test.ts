@@ -1,7 +1,12 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { CA_FOLDER_FILES_MAX } from "../../contracts/limits.ts";
 import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";
-import { type AuthorityPlaces, certificatesIn, systemPlaces, trustedAuthorities } from "./trusted_authorities.ts";
+import {
+  type AuthorityPlaces,
+  CA_FOLDER_FILES_MAX,
+  certificatesIn,
+  systemPlaces,
+  trustedAuthorities,
+} from "./trusted_authorities.ts";
 
 /** Names of test authorities, as their certificates say them. */
 const NAMES = ["first", "second", "third"] as const;

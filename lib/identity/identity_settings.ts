@@ -5,8 +5,10 @@
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined } from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import { TOKEN_SCOPES_MAX } from "../../contracts/limits.ts";
 import { identityWord, issuerUrl } from "./issuer.ts";
+
+/** Maximum number of scopes that an agent requests: each makes its token longer. */
+export const TOKEN_SCOPES_MAX = 16;
 
 /** The project role that makes a Zitadel service user a device. */
 export const ZITADEL_DEVICE_ROLE = "device";

@@ -5,11 +5,17 @@
  */
 import { type Decoder, object, parseJson, text } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { IDENTITY_TEXT_MAX_CHARS, ISSUER_RESPONSE_MAX_BYTES, ISSUER_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { withDeadline } from "../deadline.ts";
 import { retryAfterMs } from "../http/fetch_error.ts";
 import { createClient } from "../http/proxy.ts";
 import { trustedAuthorities } from "../http/trusted_authorities.ts";
+
+/** Timeout of one request to the issuer, in ms: below the connect timeout, so that a failed login names the issuer. */
+const ISSUER_TIMEOUT_MS = 12_000;
+/** Maximum size of an issuer's response, in bytes: a hundred keys with their certificates. */
+export const ISSUER_RESPONSE_MAX_BYTES = 256 * 1_024;
+/** Maximum length of an issuer's URL, an audience, a scope or a claim's name, in characters: each may be a URL. */
+export const IDENTITY_TEXT_MAX_CHARS = 512;
 
 const LOOPBACK_REGEXP = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
 

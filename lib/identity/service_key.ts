@@ -6,8 +6,7 @@
 import { createPrivateKey, type KeyObject } from "node:crypto";
 import { decodeError, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { shortText } from "../../contracts/formats.ts";
-import { SECRET_FILE_MAX_BYTES } from "../../contracts/limits.ts";
-import { readSecretFile } from "../config/read_config.ts";
+import { readSecretFile, SECRET_FILE_MAX_BYTES } from "../config/read_config.ts";
 import { parseWrittenJson } from "../config/written_text.ts";
 import { identityWord } from "./issuer.ts";
 

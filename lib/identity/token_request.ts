@@ -8,9 +8,16 @@ import { sign } from "node:crypto";
 import { decodeBytes, integer, object, optional, text } from "../../contracts/codec.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
 import { detail } from "../../contracts/formats.ts";
-import { ACCESS_TOKEN_MAX_CHARS, ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
+import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
 import { type IdentitySettings, tokenScopes } from "./identity_settings.ts";
-import { askIssuer, discoverEndpoint, issuerEndpoint, IssuerRefusal, type IssuerResponse } from "./issuer.ts";
+import {
+  askIssuer,
+  discoverEndpoint,
+  ISSUER_RESPONSE_MAX_BYTES,
+  issuerEndpoint,
+  IssuerRefusal,
+  type IssuerResponse,
+} from "./issuer.ts";
 import type { ServiceKey } from "./service_key.ts";
 
 export interface AccessToken {

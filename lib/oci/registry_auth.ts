@@ -6,8 +6,12 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import { OCI_CHALLENGE_MAX_CHARS, OCI_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
 import { parseWrittenJson, type WrittenJson } from "../config/written_text.ts";
+
+/** Maximum length of a `WWW-Authenticate` header, in characters. */
+export const OCI_CHALLENGE_MAX_CHARS = 4 * 1_024;
+/** Maximum length of a token, in characters: what common servers accept in one header line, minus room for the name. */
+export const OCI_TOKEN_MAX_CHARS = 7 * 1_024;
 
 export type Challenge =
   | { readonly kind: "basic" }

@@ -1,7 +1,13 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { OCI_CHALLENGE_MAX_CHARS, OCI_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
-import { loginOf, parseChallenges, tokenOf, tokenUrl } from "./registry_auth.ts";
+import {
+  loginOf,
+  OCI_CHALLENGE_MAX_CHARS,
+  OCI_TOKEN_MAX_CHARS,
+  parseChallenges,
+  tokenOf,
+  tokenUrl,
+} from "./registry_auth.ts";
 
 const REALM = "https://auth.example/token";
 

@@ -8,7 +8,7 @@
 import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { Architecture } from "../../contracts/formats.ts";
-import { OCI_MANIFEST_MAX_BYTES, OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../contracts/limits.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../contracts/limits.ts";
 import {
   manifestFor,
   OCI_INDEX_TYPE,
@@ -23,6 +23,11 @@ import { BusyError, fetchError, isRetryable, statusError } from "../http/fetch_e
 import type { FetchRun } from "../http/fetch_run.ts";
 import { encodingOf, openResponse, requestWhole, type ServerRequest, type WholeResponse } from "../http/request.ts";
 import { type Challenge, parseChallenges, type RegistryLogin, tokenOf, tokenUrl } from "./registry_auth.ts";
+
+/** Maximum number of redirects per blob: from the registry to its storage, and from there to a mirror. */
+export const OCI_REDIRECTS_MAX = 3;
+/** Maximum size of a token service's answer, in bytes. */
+export const OCI_TOKEN_ANSWER_MAX_BYTES = 64 * 1_024;
 
 interface RegistrySessionOptions {
   /** Default anonymous. */

@@ -69,3 +69,4 @@ export * from "../../contracts/task_run.ts";
 export * from "../../contracts/task_schedule.ts";
 export * from "../../contracts/updater_protocol.ts";
 export { workloadProblems } from "../../contracts/workload_rules.ts";
+export * from "./deprecated.ts";

@@ -7,12 +7,7 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import {
-  NOTIFY_MESSAGE_MAX_BYTES,
-  NOTIFY_RETRY_MAX_MS,
-  NOTIFY_RETRY_MIN_MS,
-  NOTIFY_SEND_TIMEOUT_MS,
-} from "../../contracts/limits.ts";
+import { NOTIFY_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { Backoff, onAbort, pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
 import { requireDeno } from "../runtime.ts";
@@ -23,6 +18,13 @@ import {
   notifySocketPath,
   openDatagram,
 } from "./notification.ts";
+
+/** Initial delay before READY is sent again, in ms. */
+export const NOTIFY_RETRY_MIN_MS = 50;
+/** Maximum delay before READY is sent again, in ms: a supervisor that comes back learns of it within a second. */
+export const NOTIFY_RETRY_MAX_MS = 1_000;
+/** Longest wait for one best-effort notification, in ms: a supervisor that does not read must not stop its service. */
+export const NOTIFY_SEND_TIMEOUT_MS = 1_000;
 
 const DATAGRAMS = "Unix datagram sockets";
 

@@ -1,5 +1,10 @@
-import { DELETION_KEPT_MS } from "../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
+
+/**
+ * How long a resource's deletion is remembered although nothing refers to the resource, in ms: a bucket restored from a
+ * backup may refer to it again.
+ */
+export const DELETION_KEPT_MS = 21 * 24 * 3_600_000;
 
 /** The names of resources whose deletion was seen. No watch reports a purged marker, so they expire by age. */
 export class Deletions {

@@ -7,7 +7,6 @@
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, decodeError } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { sha256Hex } from "../../contracts/digest.ts";
 import {
   deploymentStatus,
@@ -20,19 +19,13 @@ import {
 } from "../../contracts/fleet_deployment.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS } from "../../contracts/limits_deployments.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type Contribution,
   DeploymentCounts,
   deploymentTargetState,
   type ReportedState,
 } from "../../fleet/deployments/deployment_counts.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import type { KeySet } from "../../lib/informer.ts";
-import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
-import { Deletions } from "./deletions.ts";
-import { documentBytes, type Interner, tryDecode } from "../runtime/documents.ts";
 import type {
   DeploymentFacts,
   EntryFacts,
@@ -40,6 +33,15 @@ import type {
   HeldDesired,
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { KeySet } from "../../lib/informer.ts";
+import { documentBytes, type Interner, tryDecode } from "../runtime/documents.ts";
+import { Deletions } from "./deletions.ts";
+import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
+
+/** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
+export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 
 /** A deployment with the entry that its devices get. */
 export interface KnownDeployment extends PlacedDeployment {

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
-import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
-import { readEntry, readGeneration, readReport } from "./deployment_cache.ts";
 import { Interner } from "../runtime/documents.ts";
+import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, readEntry, readGeneration, readReport } from "./deployment_cache.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
 const ENTRY = { schema: 1, deploymentId: UID, name: "web", generation: 3, podmanV0: { containers: [] } };

@@ -9,10 +9,9 @@ import { readDeviceGroups } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { GROUPS_CATCH_UP_MS } from "../../contracts/limits.ts";
 import { grantedGroups } from "../../fleet/devices/holds.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
@@ -22,6 +21,9 @@ import { BucketBinder } from "../runtime/bucket_binder.ts";
 import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
 import { PACING } from "../runtime/work_queue.ts";
 import { isSameSpec } from "./fleet_cache.ts";
+
+/** Maximum wait for the groups bucket to sync after a start or an outage, in ms. Planning waits that long too. */
+const GROUPS_CATCH_UP_MS = 10_000;
 
 /** Looks up the groups of devices. */
 export interface GroupAnswers {

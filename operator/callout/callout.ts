@@ -6,7 +6,6 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { errorText } from "../../contracts/errors.ts";
-import { CALLOUT_RECONNECT_MAX_MS } from "../../contracts/limits.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
@@ -22,6 +21,9 @@ import { LOGIN_SUBJECT, type LoginRequest, openRequest, sealAnswer, SERVER_KEY_H
 import { LoginQueue, type Waiting } from "./login_queue.ts";
 import { saveKeys } from "./saved_keys.ts";
 import { verifyToken } from "./verify_token.ts";
+
+/** Longest pause between a callout's connection attempts, in ms: no device can log in before it is back. */
+const CALLOUT_RECONNECT_MAX_MS = 250;
 
 interface Login extends Waiting {
   readonly message: IncomingRequest;

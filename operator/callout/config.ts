@@ -6,7 +6,6 @@
 import { type Decoded, object, oneOf, optional } from "../../contracts/codec.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { absolutePath } from "../../contracts/formats.ts";
-import { CALLOUT_REQUEST_AGE_MAX_MS, ISSUER_KEYS_GAP_MS, ISSUER_KEYS_REFRESH_MS } from "../../contracts/limits.ts";
 import { tokenSettings } from "../../fleet/callout_settings.ts";
 import { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import { natsSecretFiles, natsSettings } from "../../lib/bus/nats_settings.ts";
@@ -17,6 +16,13 @@ import { listenerSettings } from "../metrics/listener.ts";
 import type { KeySet } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
 import { readSavedKeys } from "./saved_keys.ts";
+
+/** Age at which the callout drops a waiting request, in ms: its answer would reach the server too late. */
+const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
+/** Interval between fetches of the issuer's keys, in ms: how long a withdrawn key stays valid. */
+const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
+/** Shortest pause between those fetches, in ms: anyone can trigger one with an unknown key ID. */
+const ISSUER_KEYS_GAP_MS = 2_000;
 
 /** The compiled limits, which `bounds` may lower. */
 export const CALLOUT_BOUNDS = {

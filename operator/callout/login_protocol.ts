@@ -6,11 +6,14 @@
 import { Buffer } from "node:buffer";
 import { decodeBytes, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { CALLOUT_REQUEST_MAX_BYTES, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/callout_keys.ts";
 import type { Admission, Verdict } from "./verify_token.ts";
+
+/** Maximum size of an authorization request, in bytes: the longest login and a certificate chain, in Base64. */
+export const CALLOUT_REQUEST_MAX_BYTES = 64 * 1_024;
 
 export const LOGIN_SUBJECT = "$SYS.REQ.USER.AUTH";
 /** Carries the public key with which the server sealed a request. */

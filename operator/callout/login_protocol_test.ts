@@ -1,8 +1,7 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { decodeJwt } from "jose";
-import { CALLOUT_REQUEST_MAX_BYTES } from "../../contracts/limits.ts";
 import { EncryptionKey, newCalloutSeed, SigningKey } from "../../lib/bus/callout_keys.ts";
-import { openRequest, sealAnswer } from "./login_protocol.ts";
+import { CALLOUT_REQUEST_MAX_BYTES, openRequest, sealAnswer } from "./login_protocol.ts";
 
 const server = new EncryptionKey(newCalloutSeed("encryption"));
 const keys = {

@@ -1,7 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { CALLOUT_CONCURRENCY, CALLOUT_QUEUE_MAX_BYTES } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { LoginQueue, type Waiting } from "./login_queue.ts";
+import { CALLOUT_CONCURRENCY, CALLOUT_QUEUE_MAX_BYTES, LoginQueue, type Waiting } from "./login_queue.ts";
 
 /** A queue whose workers are all busy for the next 100 ms. */
 function busyQueue(ageMaxMs = 1_000) {

@@ -5,12 +5,12 @@
  */
 import { dirname } from "node:path";
 import { isFleetError } from "../../contracts/errors.ts";
-import { ISSUER_RESPONSE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { MODE_WORLD_WRITABLE, readGuardedFile } from "../../lib/config/read_config.ts";
 import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { ISSUER_RESPONSE_MAX_BYTES } from "../../lib/identity/issuer.ts";
 import { type KeySet, keySet } from "./issuer_keys.ts";
 
 /**

@@ -6,8 +6,11 @@
 import { errors, type JWTPayload, jwtVerify, type JWTVerifyGetKey } from "jose";
 import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
-import { ACCESS_TOKEN_MAX_CHARS, TOKEN_CLOCK_TOLERANCE_MS } from "../../contracts/limits.ts";
+import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
 import type { TokenSettings } from "../../fleet/callout_settings.ts";
+
+/** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
+const TOKEN_CLOCK_TOLERANCE_MS = 60_000;
 
 /** `docs/identity.md` says what to do about each. */
 export const REFUSAL_REASONS = [

@@ -4,13 +4,19 @@
  * @module
  */
 import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";
-import { DELETION_KEPT_MS, MARKER_MIN_AGE_MS } from "../../contracts/limits.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { LEDGER_PREFIX } from "../../fleet/stores/kubernetes/deletion_ledger.ts";
 import { keyPrefix, nameOfKey } from "../../fleet/stores/resource_document.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
+import { DELETION_KEPT_MS } from "../cache/deletions.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
+
+/**
+ * Minimum age of a delete marker that is swept, in ms. By then every watch has delivered it or has restarted, and a
+ * device that missed its notice has reread the bucket several times.
+ */
+export const MARKER_MIN_AGE_MS = 15 * 60_000;
 
 /** Whether the entry of a key must stay. */
 export type IsNeeded = (key: string) => boolean;

@@ -8,23 +8,28 @@ import type { BucketName, BucketSpec } from "../../contracts/buckets.ts";
 import { accepts } from "../../contracts/codec.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { deviceId } from "../../contracts/formats.ts";
-import {
-  BUCKET_CHECK_INTERVAL_MS,
-  BUCKET_CROWDED_PERCENT,
-  BUCKET_ENTRY_OVERHEAD_BYTES,
-  MARKER_MIN_AGE_MS,
-  SWEEP_CONCURRENCY,
-  SWEEP_DEVICES_MAX,
-  SWEEP_ENTRIES_MAX,
-  SWEEP_GROWTH_PERCENT,
-  SWEEP_INTERVAL_MS,
-} from "../../contracts/limits.ts";
 import { pause } from "../../lib/async.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
 import type { BucketSpace, BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
-import { expireDeletions, type Retention, retentions } from "./retention.ts";
+import { expireDeletions, MARKER_MIN_AGE_MS, type Retention, retentions } from "./retention.ts";
+
+/** Interval between checks of how full the buckets are, in ms. Each costs one request per bucket. */
+const BUCKET_CHECK_INTERVAL_MS = 60_000;
+/** Bytes that the server stores beside a key and its value, roughly: framing, subject prefix and headers. */
+const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
+/** Interval between sweeps of a bucket that has room, in ms. A sweep reads the whole bucket. */
+export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
+/** Entries that one sweep holds in memory for purging: about 25 MiB. The next check continues with the rest. */
+export const SWEEP_ENTRIES_MAX = 100_000;
+/** Devices that one sweep trims to their budget, largest first. Each costs a few listings. */
+const SWEEP_DEVICES_MAX = 1_000;
+/** Growth of a bucket that stayed crowded, in percent of its size, after which it is swept again without a pause. */
+const SWEEP_GROWTH_PERCENT = 5;
+/** Purges in flight: enough to hide the round trips, too few to delay other requests. */
+const SWEEP_CONCURRENCY = 8;
 
 export interface SweeperContext
   extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time"> {

@@ -1,22 +1,18 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import {
-  BUCKET_CROWDED_PERCENT,
-  DELETION_KEPT_MS,
-  DEPLOYMENT_STATUS_AVERAGE_BYTES,
-  MARKER_MIN_AGE_MS,
-  SWEEP_ENTRIES_MAX,
-  SWEEP_INTERVAL_MS,
-} from "../../contracts/limits.ts";
+import { DEPLOYMENT_STATUS_AVERAGE_BYTES } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin_bus.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
+import { DELETION_KEPT_MS } from "../cache/deletions.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
-import { Sweeper, type SweeperContext } from "./sweeper.ts";
+import { MARKER_MIN_AGE_MS } from "./retention.ts";
+import { SWEEP_ENTRIES_MAX, SWEEP_INTERVAL_MS, Sweeper, type SweeperContext } from "./sweeper.ts";
 
 const REPORTS = BUCKETS.deploymentStatus;
 const ENTRY = { name: "web", generation: 1, digest: "", revision: 1 };

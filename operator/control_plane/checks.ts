@@ -7,16 +7,17 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { CREDENTIALS_EXPIRY_WARNING_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
 import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/access/alarms.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { ServerStorageError } from "../../lib/bus/bus_error.ts";
 import type { Bus, ServerFacts } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
-import { type Check, ignoreOutage } from "./alarms.ts";
 import { documentBytes } from "../runtime/documents.ts";
+import { type Check, ignoreOutage } from "./alarms.ts";
 
 const DISK_PROBE_INTERVAL_MS = 20_000;
 const DISK_PROBE_KEY = "operator.disk-probe";

@@ -5,9 +5,11 @@
  * @module
  */
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { RESTORE_HOLD_POLL_MS } from "../../contracts/limits.ts";
 import type { BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
+
+/** How often an operator that a restore holds back checks whether it may resume, in ms. Someone is waiting for it. */
+const RESTORE_HOLD_POLL_MS = 2_000;
 
 /**
  * For an operator that is not on hold. It ensures the buckets after each reconnect before it writes again, so it notices

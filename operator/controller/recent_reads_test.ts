@@ -1,6 +1,6 @@
 import { assertEquals, assertRejects } from "@std/assert";
-import { DEPLOYMENT_REREAD_MS } from "../../contracts/limits.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { DEPLOYMENT_REREAD_MS } from "../deployments/desired_state_reconciler.ts";
 import { RecentReads } from "./recent_reads.ts";
 
 Deno.test("one reading serves all who ask within its time, and no longer", async () => {

@@ -6,7 +6,6 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type FleetDeployment,
   type FleetDeploymentSpec,
@@ -14,7 +13,7 @@ import {
   GENERATION_TOKEN,
 } from "../../contracts/fleet_deployment.ts";
 import { bounded, deviceId, uuid } from "../../contracts/formats.ts";
-import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import {
   acceptedCondition,
@@ -31,9 +30,10 @@ import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
+import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
-import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "../cache/deployment_cache.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 
 /**

@@ -16,18 +16,8 @@ import {
 } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { DESIRED_ENTRIES_MAX, LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import { DEPLOYMENT_REREAD_MS } from "../../contracts/limits_deployments.ts";
+import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
-import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
-import type { WriteResult } from "../../lib/bus/port.ts";
-import { isSameSpec } from "../cache/fleet_cache.ts";
-import { deviceMatchesStore } from "../cache/group_source.ts";
-import type { OperatorContext } from "../controller/context.ts";
-import { compareAndSet, documentBytes } from "../runtime/documents.ts";
-import { wasObserved } from "../runtime/observe.ts";
-import { RecentReads } from "../controller/recent_reads.ts";
-import type { DeploymentCache, HeldEntry } from "../cache/deployment_cache.ts";
 import {
   type DesiredPlan,
   firstGeneration,
@@ -35,6 +25,19 @@ import {
   nextGeneration,
   planEntries,
 } from "../../fleet/deployments/desired_plan.ts";
+import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
+import type { WriteResult } from "../../lib/bus/port.ts";
+import type { DeploymentCache, HeldEntry } from "../cache/deployment_cache.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
+import { deviceMatchesStore } from "../cache/group_source.ts";
+import type { OperatorContext } from "../controller/context.ts";
+import { RecentReads } from "../controller/recent_reads.ts";
+import { compareAndSet, documentBytes } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+
+/** How long one read of a deployment is reused for the changes of all devices, in ms. */
+export const DEPLOYMENT_REREAD_MS = 1_000;
 
 const GENERATION_SCHEMA = 1;
 

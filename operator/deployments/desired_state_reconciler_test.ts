@@ -2,7 +2,6 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
-import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus } from "../../lib/bus/port.ts";
@@ -18,6 +17,7 @@ import { FleetCache, holdDocument } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Deployments } from "./deployments.ts";
 
 /** A reconciler over buckets in memory; its cache is what a test reads into it. */

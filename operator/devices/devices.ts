@@ -14,8 +14,9 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
-import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
+import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "../../fleet/devices/device_plan.ts";
 import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
+import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import type { DeviceView } from "../../fleet/rollout/canaries.ts";
 import { attemptIdOf, gateOf } from "../../fleet/rollout/rollout.ts";
@@ -25,13 +26,6 @@ import { isCanary } from "../../fleet/tasks/targets.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import type { Releases } from "../releases/releases.ts";
-import type { DeviceAccess } from "../rollout/rollouts.ts";
-import type { OperatorContext, Queue } from "../controller/context.ts";
-import { compareAndSet, documentBytes } from "../runtime/documents.ts";
-import { wasObserved } from "../runtime/observe.ts";
-import { WriteThrottle } from "../controller/status_write.ts";
-import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "../../fleet/devices/device_plan.ts";
 import {
   DEVICE_BUCKETS,
   type DeviceBucket,
@@ -41,7 +35,13 @@ import {
   type ResourceChange,
 } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
-import { isShared } from "../../fleet/devices/shared_id.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
+import { WriteThrottle } from "../controller/status_write.ts";
+import type { Releases } from "../releases/releases.ts";
+import type { DeviceAccess } from "../rollout/rollouts.ts";
+import { compareAndSet, documentBytes } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 
 /** The operator's context, and the controllers that depend on devices. */
 export interface DevicesContext extends OperatorContext {

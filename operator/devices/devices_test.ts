@@ -1,8 +1,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
-import { SHARED_ID_ALTERNATIONS } from "../../contracts/limits_artifacts.ts";
+import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
 import { currentRollout } from "../../fleet/rollout/rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
@@ -14,11 +13,12 @@ import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
+import { type DeviceBucket, FleetCache, holdDocument } from "../cache/fleet_cache.ts";
 import { Releases } from "../releases/releases.ts";
 import { documentBytes, Interner } from "../runtime/documents.ts";
 import { observing } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Devices, type DevicesContext } from "./devices.ts";
-import { type DeviceBucket, FleetCache, holdDocument } from "../cache/fleet_cache.ts";
 
 const BOUNDS = { heartbeatIntervalMs: 30_000, staleAfterMs: 120_000, lostAfterMs: 1_000_000 };
 const RELEASE = release({ name: "stable" });

@@ -5,10 +5,10 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { RELEASE_FAILING_WINDOW_MS } from "../../contracts/limits.ts";
-import { releaseOutcome } from "../../fleet/rollout/history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
+import { releaseOutcome } from "../../fleet/rollout/history.ts";
 import { addCount } from "../../fleet/rollout/timeline.ts";
+import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
 
 const MINUTE_MS = 60_000;
 

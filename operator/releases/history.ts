@@ -15,7 +15,6 @@ import {
   type RolloutHistoryRecord,
   rolloutHistoryRecord,
 } from "../../contracts/history.ts";
-import { LOST_RACE_PAUSE_MS, ROLLOUT_RECHECK_MS, ROLLOUT_RECORD_INTERVALS } from "../../contracts/limits.ts";
 import { changeRecords } from "../../fleet/releases/history.ts";
 import { isBehind, nextRollouts, RolloutSnapshot } from "../../fleet/rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -24,6 +23,12 @@ import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+
+/** Status write intervals between two updates of a rollout's record, 30 s by default. Each update walks the fleet. */
+const ROLLOUT_RECORD_INTERVALS = 30;
+/** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
+const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
 
 // Keys of the queue, beside the names of releases.
 const CHECK_ALL = "(all)";

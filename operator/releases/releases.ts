@@ -7,7 +7,6 @@
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { RELEASE_REREAD_MS } from "../../contracts/limits.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import {
   acceptedCondition,
@@ -16,17 +15,17 @@ import {
   offlineTargetsLeft,
   stalled,
 } from "../../fleet/conditions.ts";
+import { earlier } from "../../fleet/devices/device_plan.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
-import { earlier } from "../../fleet/devices/device_plan.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { RecentReads } from "../controller/recent_reads.ts";
 import { StatusWriter } from "../controller/status_write.ts";
+import { type DeviceAccess, RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
 import type { ReleaseHistory } from "./history.ts";
-import { type DeviceAccess, Rollouts } from "../rollout/rollouts.ts";
 
 /** Reconciles releases, by name. */
 export class Releases {

@@ -12,14 +12,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import {
-  LOST_RACE_PAUSE_MS,
-  RECONCILE_CONCURRENCY,
-  RELEASE_REREAD_MS,
-  ROLLOUT_MAX_BYTES,
-  ROLLOUT_STEP_MS,
-  SOAK_DEFAULT_HEARTBEATS,
-} from "../../contracts/limits.ts";
+import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import type { DeviceView } from "../../fleet/rollout/canaries.ts";
 import { currentRollout, isRolloutOf, nextRollout, type RolloutFacts } from "../../fleet/rollout/rollout.ts";
@@ -29,9 +22,17 @@ import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
+import { RecentReads } from "../controller/recent_reads.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { RecentReads } from "../controller/recent_reads.ts";
+import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
+
+/** How long one read of a release is reused for the attempts of all devices, in ms. */
+export const RELEASE_REREAD_MS = 1_000;
+/** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
+const SOAK_DEFAULT_HEARTBEATS = 2;
+/** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
+const ROLLOUT_STEP_MS = 100;
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
 export interface DeviceAccess {

@@ -8,12 +8,14 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { BROKER_CLOCK_REFRESH_MS } from "../../contracts/limits.ts";
 import { Backoff, WakeUp } from "../../lib/async.ts";
 import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+
+/** Interval between measurements of the broker's clock, in ms. */
+export const BROKER_CLOCK_REFRESH_MS = 60_000;
 
 interface ConnectionKeeperOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "loginInClear" | "onStatus">;

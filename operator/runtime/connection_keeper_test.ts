@@ -1,11 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { BROKER_CLOCK_REFRESH_MS } from "../../contracts/limits.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";
-import { BrokerTime, ConnectionKeeper } from "./connection_keeper.ts";
+import { BROKER_CLOCK_REFRESH_MS, BrokerTime, ConnectionKeeper } from "./connection_keeper.ts";
 
 interface World {
   readonly clock: FakeClock;

@@ -8,18 +8,19 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import {
-  DOCUMENT_PROBLEM_MAX_CHARS,
-  FLEET_SIZE_DEFAULT,
-  INTERNED_TEXTS_MAX,
-  INTERNED_TEXTS_PER_DEVICE,
-  LOG_STATES_MAX,
-  LOG_STATES_PER_DEVICE,
-  MALFORMED_LOG_WINDOW_MS,
-} from "../../contracts/limits.ts";
+import { DOCUMENT_PROBLEM_MAX_CHARS, FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
 import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
-import type { Logger } from "../../lib/log.ts";
+import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";
+
+/** Maximum number of interned strings, before each device adds its own: far more than a fleet's versions. */
+export const INTERNED_TEXTS_MAX = 10_000;
+/** Log states, and lines about malformed documents per window, that each device adds: one for each of its documents. */
+const LOG_STATES_PER_DEVICE = 4;
+/** Time after which a document that is still written malformed is logged again, in ms. */
+export const MALFORMED_LOG_WINDOW_MS = 24 * 3_600_000;
+/** Interned values that each device adds: it may have a deployment of its own, with a name and a UID. */
+export const INTERNED_TEXTS_PER_DEVICE = 2;
 
 /** A decoded value, or why it is malformed. */
 export type Decoding<T> =

@@ -1,9 +1,15 @@
 import { assertEquals, assertStrictEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { INTERNED_TEXTS_MAX, INTERNED_TEXTS_PER_DEVICE, MALFORMED_LOG_WINDOW_MS } from "../../contracts/limits.ts";
 import { createLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { Interner, logStatesMax, MalformedLog } from "./documents.ts";
+import {
+  INTERNED_TEXTS_MAX,
+  INTERNED_TEXTS_PER_DEVICE,
+  Interner,
+  logStatesMax,
+  MALFORMED_LOG_WINDOW_MS,
+  MalformedLog,
+} from "./documents.ts";
 
 Deno.test("equal objects are shared, and never confused with a text that spells their JSON", () => {
   const interner = new Interner();

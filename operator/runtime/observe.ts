@@ -7,12 +7,17 @@
 import { type BucketName, BUCKETS, leftOutKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
+import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { redactedJson, withControlsEscaped } from "../../lib/printable.ts";
+
+/** Printed writes that observe mode remembers per device: its status, its attempts and a dozen deployments. */
+export const OBSERVED_WRITES_PER_DEVICE = 16;
+/** Printed writes that observe mode remembers whatever the fleet size, for releases, deployments and runs. */
+export const OBSERVED_WRITES_BASE = 10_000;
 
 const OBSERVED = { ok: false, why: "conflict" } as const;
 

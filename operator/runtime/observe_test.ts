@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
-import { FLEET_SIZE_DEFAULT, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE } from "../../contracts/limits.ts";
+import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
-import { observing, wasObserved } from "./observe.ts";
+import { OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE, observing, wasObserved } from "./observe.ts";
 
 const DEVICE = { name: "d1", labels: {}, spec: { groups: [] } };
 const encode = (document: unknown) => new TextEncoder().encode(JSON.stringify(document));

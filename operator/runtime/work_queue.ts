@@ -7,10 +7,20 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS, RECONCILE_SLICE_MS } from "../../contracts/limits.ts";
 import { aborted, onAbort, pause } from "../../lib/async.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
+
+/** Delay after a lost compare-and-set, in ms: enough for the watch to deliver the winner's write. */
+export const LOST_RACE_PAUSE_MS = 200;
+/** Reconciliations of one kind at a time: enough to hide the round trips of writes, few enough to stay fair. */
+export const RECONCILE_CONCURRENCY = 32;
+/** How long reconciliation may hold the event loop before yielding, in ms. */
+export const RECONCILE_SLICE_MS = 10;
+/** Initial delay before a failed reconciliation is retried, in ms. */
+export const RECONCILE_RETRY_MIN_MS = 500;
+/** Maximum delay before a failed reconciliation is retried, in ms: an outage that ends is noticed within it. */
+export const RECONCILE_RETRY_MAX_MS = 30_000;
 
 /** How the operator's queues and informers back off and share the event loop. */
 export const PACING = {

@@ -5,14 +5,19 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { RUN_CLAIM_MS, SCHEDULE_LOOK_MS, SCHEDULE_RUNS_KEPT } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { pastTicksIn, readAndPlan } from "../../fleet/schedules/past_ticks.ts";
+import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { wasObserved } from "../runtime/observe.ts";
+
+/** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */
+const SCHEDULE_LOOK_MS = 60 * 1_000;
+/** Ended runs kept per schedule, so that the store does not fill up. Older ones remain in the task history. */
+export const SCHEDULE_RUNS_KEPT = 30;
 
 export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {
   readonly store: Pick<OperatorContext["store"], "create" | "delete" | "get" | "replaceStatus" | "watch">;

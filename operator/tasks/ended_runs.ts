@@ -6,7 +6,6 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { ENDED_RUN_LOOK_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import { historyRecord, lateFromMs } from "../../fleet/tasks/history.ts";
 import { loadManifest } from "../../fleet/tasks/plan.ts";
@@ -16,6 +15,11 @@ import { type RequeueMs, soonest, type TaskContext } from "./context.ts";
 import { RunHistory } from "./history.ts";
 import { removeIntent } from "./intents.ts";
 import { RunResults } from "./progress.ts";
+
+/** Intents removed before yielding to other work. */
+export const WITHDRAW_BATCH = 64;
+/** Interval between checks of an ended run's remaining intents, in ms; a result triggers one sooner. */
+const ENDED_RUN_LOOK_MS = 60 * 60_000;
 
 /** An ended run that still has intents, or late results to record. */
 interface DrainingRun {

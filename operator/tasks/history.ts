@@ -7,7 +7,6 @@
 import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
-import { LOST_RACE_PAUSE_MS } from "../../contracts/limits.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
 import { Outcomes } from "../../fleet/rollout/outcomes.ts";
 import {
@@ -18,9 +17,10 @@ import {
   withOutcomes,
 } from "../../fleet/tasks/history.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
+import { WriteThrottle } from "../controller/status_write.ts";
 import { documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
-import { WriteThrottle } from "../controller/status_write.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";
 

@@ -4,7 +4,6 @@
  *
  * @module
  */
-import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
@@ -15,8 +14,9 @@ import type { WriteResult } from "../../lib/bus/port.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
+import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
 import type { TaskContext } from "./context.ts";
-import { isAuthorizedNow, seemsAuthorized } from "./placement.ts";
+import { isAuthorizedNow, RELEASE_BATCH, seemsAuthorized } from "./placement.ts";
 import type { RunProgress } from "./progress.ts";
 
 export interface ReleasedRun {

@@ -9,7 +9,6 @@
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { RECONCILE_SLICE_MS, RELEASE_BATCH } from "../../contracts/limits.ts";
 import { labelsMatch, place } from "../../contracts/placement.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
@@ -24,9 +23,16 @@ import {
 } from "../../fleet/tasks/targets.ts";
 import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import { type DeviceRecord, holdDocument } from "../cache/fleet_cache.ts";
-import { Interner } from "../runtime/documents.ts";
 import type { GroupAnswers } from "../cache/group_source.ts";
+import { Interner } from "../runtime/documents.ts";
+import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
 import type { TaskContext } from "./context.ts";
+
+/**
+ * Intents written between two reads of the run. This many can still be written, and then withdrawn, after another
+ * operator has ended it.
+ */
+export const RELEASE_BATCH = 64;
 
 /** The error code for "authorization cannot be determined". Planning and release are retried. */
 export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";

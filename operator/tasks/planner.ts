@@ -8,9 +8,15 @@
  */
 import { BUCKETS, runKey } from "../../contracts/buckets.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { FLEET_SIZE_MAX, PLAN_CHUNKS_AT_ONCE, UPDATER_LOOK_MS } from "../../contracts/limits.ts";
+import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
-import { leftOutDocuments, type PlanChunkDocument, planDocuments, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import {
+  leftOutDocuments,
+  PLAN_CHUNKS_AT_ONCE,
+  type PlanChunkDocument,
+  planDocuments,
+  type TaskPlan,
+} from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { whyNotToStart } from "../../fleet/tasks/restored_runs.ts";
 import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
@@ -21,6 +27,9 @@ import { wasObserved } from "../runtime/observe.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { runOrigins } from "./origins.ts";
 import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
+
+/** Polling interval while planning waits for updaters to report their capabilities, in ms. */
+export const UPDATER_LOOK_MS = 1_000;
 
 type Planned =
   | { readonly kind: "frozen"; readonly plan: TaskPlan }

@@ -7,10 +7,9 @@
  * @module
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DEADLINE_SETTLE_MS, LOST_RACE_PAUSE_MS, UPDATER_LOOK_MS, WITHDRAW_BATCH } from "../../contracts/limits.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
-import { joined } from "../../fleet/display/format.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
+import { joined } from "../../fleet/display/format.ts";
 import type { StoreWrite } from "../../fleet/resource_store.ts";
 import { absenceOf } from "../../fleet/tasks/absence.ts";
 import type { TaskPlan } from "../../fleet/tasks/plan.ts";
@@ -27,14 +26,18 @@ import {
   type WaveCounts,
 } from "../../fleet/tasks/run_state.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
-import { wasObserved } from "../runtime/observe.ts";
 import { StatusWriter } from "../controller/status_write.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { type RequeueMs, soonest, type TaskContext } from "./context.ts";
-import { EndedRuns } from "./ended_runs.ts";
+import { EndedRuns, WITHDRAW_BATCH } from "./ended_runs.ts";
 import { type ReleasedRun, releaseWave, removeIntent } from "./intents.ts";
 import { GROUPS_UNKNOWN } from "./placement.ts";
-import { Planner } from "./planner.ts";
+import { Planner, UPDATER_LOOK_MS } from "./planner.ts";
 import { RunProgress, RunResults } from "./progress.ts";
+
+/** How long to wait after a deadline for results that the broker received in time, in ms. */
+const DEADLINE_SETTLE_MS = 2_000;
 
 interface ActiveRun extends ReleasedRun {
   readonly expiresAtMs: number;

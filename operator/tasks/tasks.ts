@@ -4,8 +4,8 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { REBOOT_OVERDUE_MS } from "../../contracts/limits.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { REBOOT_OVERDUE_MS } from "../../fleet/status/run_tally.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import { absenceOf } from "../../fleet/tasks/absence.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";

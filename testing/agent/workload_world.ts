@@ -3,18 +3,18 @@
  *
  * @module
  */
+import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../agent/config.ts";
+import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
 import { Blockers } from "../../agent/reporting/blockers.ts";
 import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
-import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
-import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { FakeEngine } from "../fakes/fake_engine.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { heldOf, IMAGE } from "../samples/workload_samples.ts";
 
 /** The loop of one agent process. */

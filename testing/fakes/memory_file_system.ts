@@ -15,8 +15,8 @@
  *
  * @module
  */
-import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
 import {
+  DIGEST_CHUNK_BYTES,
   type EntryInfo,
   errnoError,
   type LinkedFileSystem,

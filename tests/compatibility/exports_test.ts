@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import * as today from "../../mod.ts";
+import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom, testWithRelease } from "./earlier_release.ts";
 import { STORED_RELEASES, StoredRelease } from "./stored_release.ts";
 
@@ -123,9 +124,11 @@ testWithRelease("what was written against the earlier mod.ts type-checks with to
 
 testWithRelease("no document that the earlier release took has become too large", async (release) => {
   const earlier: Record<string, unknown> = await importFrom(release, "contracts/limits.ts");
+  // The deprecated exports are frozen, so what counts is the value that the programs use.
+  const limits: Record<string, unknown> = { ...today, ...Object.fromEntries(await productNumbers()) };
   const lowered = Object.entries(earlier).filter(([name, value]) =>
     /_MAX_(?:BYTES|CHARS)$/.test(name) && typeof value === "number" &&
-    Number((today as Readonly<Record<string, unknown>>)[name]) < value
+    Number(limits[name]) < value
   );
   assertEquals(lowered.map(([name]) => name).filter((name) => !Object.hasOwn(LOWERED, name)), []);
 });

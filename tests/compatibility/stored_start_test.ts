@@ -2,15 +2,15 @@
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { buildScript } from "../../build/script_form.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { JOURNAL_MAX_BYTES, SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { updaterResponse } from "../../contracts/updater_protocol.ts";
-import { replaceFile } from "../../lib/durable/replace_file.ts";
-import { encodeJournal } from "../../lib/durable/journal_codec.ts";
-import { exchange } from "../../lib/unix_exchange.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
+import { encodeJournal } from "../../lib/durable/journal_codec.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { exchange } from "../../lib/unix_exchange.ts";
 import { buildAgent } from "../../testing/builds/agent_builds.ts";
+import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
@@ -21,6 +21,7 @@ import {
   newMachine,
   PATHS,
 } from "../../testing/updater/simulated_machine.ts";
+import { JOURNAL_MAX_BYTES } from "../../updater/agent_upgrade/journal.ts";
 import { operatorLogin, until } from "./mixed_fleet.ts";
 import { type RecordedJournal, STORED_RELEASES, type StoredRelease } from "./stored_release.ts";
 

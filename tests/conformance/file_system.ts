@@ -5,8 +5,7 @@
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { DIGEST_CHUNK_BYTES } from "../../contracts/limits.ts";
-import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
+import { DIGEST_CHUNK_BYTES, type LinkedFileSystem } from "../../lib/durable/file_system.ts";
 
 /** A file system under test. */
 export interface FileSystemSubject {

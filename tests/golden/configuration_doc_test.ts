@@ -6,7 +6,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
 import { type Decoder, structureOf } from "../../contracts/codec.ts";
-import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX, NATS_SERVERS_MAX } from "../../contracts/limits.ts";
+import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { calloutSettings } from "../../operator/callout/config.ts";
 import { REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
 import { operatorConfig } from "../../operator/config.ts";

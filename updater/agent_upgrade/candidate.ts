@@ -13,8 +13,6 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import {
   ARTIFACT_MAX_BYTES,
   DELTA_MIN_BYTES,
-  FETCH_RESUME_MIN_MS,
-  FETCH_STARTS_MAX,
   HTTPS_REQUEST_TIMEOUT_MS,
   INSTALL_RESERVE_BYTES,
 } from "../../contracts/limits.ts";
@@ -26,9 +24,13 @@ import { joinPath, splitPath } from "../../lib/durable/path.ts";
 import { removeStaleTemps, replaceFileWith } from "../../lib/durable/replace_file.ts";
 import type { Fetcher, FetchRequest, IndexedArtifact } from "../../lib/fetch/fetcher.ts";
 import { BusyError } from "../../lib/http/fetch_error.ts";
+import { FETCH_RESUME_MIN_MS } from "../../lib/http/fetch_run.ts";
 import { Sha256Stream } from "../../lib/sha256_stream.ts";
 import { installedDigest } from "./binaries.ts";
 import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
+
+/** Maximum downloads from scratch per attempt: one for mismatched parts, two for wrong responses. */
+export const FETCH_STARTS_MAX = 3;
 
 const BINARY_MODE = 0o755;
 const DIRECTORY_MODE = 0o755;

@@ -7,18 +7,19 @@
  * @module
  */
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import {
-  DELTA_BLOCK_BYTES,
-  DELTA_CHUNK_BYTES,
-  DELTA_DOWNLOAD_MAX_PERCENT,
-  DELTA_MIN_BYTES,
-  DELTA_RANGES_MAX,
-  DELTA_SEEDS_MAX,
-} from "../../contracts/limits.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { joinPath } from "../../lib/durable/path.ts";
 import { type BlockIndex, indexBlocks } from "../../lib/fetch/block_index.ts";
 import type { IndexedArtifact } from "../../lib/fetch/fetcher.ts";
+import { DELTA_CHUNK_BYTES } from "../../lib/fetch/transfer.ts";
+
+/** Installed binaries that are searched for blocks: each takes seconds to read from an SD card. */
+const DELTA_SEEDS_MAX = 3;
+/** Ranges that one delta download requests: each costs a round trip. */
+export const DELTA_RANGES_MAX = 32;
+/** Largest share of an artifact that is downloaded in ranges, in percent: the most that a wrong index can waste. */
+const DELTA_DOWNLOAD_MAX_PERCENT = 50;
 
 /** The bytes from `start` up to, but not including, `end`. */
 export interface Segment {

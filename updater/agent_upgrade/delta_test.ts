@@ -1,9 +1,9 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES, DELTA_RANGES_MAX } from "../../contracts/limits.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import { findSeeds, planSegments } from "./delta.ts";
+import { DELTA_RANGES_MAX, findSeeds, planSegments } from "./delta.ts";
 
 /** The lengths of the downloads, in blocks. A dash stands for a missing block. */
 function downloads(blocks: string): number[] {

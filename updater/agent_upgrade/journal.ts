@@ -20,12 +20,7 @@ import { decodeError, type Decoder, integer, list, nullable, object, oneOf, opti
 import { defined } from "../../contracts/defined.ts";
 import { FAILURE_CLASSES, type FailureClass } from "../../contracts/errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText } from "../../contracts/formats.ts";
-import {
-  JOURNAL_HISTORY_MAX,
-  JOURNAL_MAX_BYTES,
-  JOURNAL_RESERVE_SLOTS,
-  TRANSITIONS_MAX,
-} from "../../contracts/limits.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
   type AttemptOutcome,
@@ -36,6 +31,13 @@ import {
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
+
+/** Maximum size of the journal, in bytes. */
+export const JOURNAL_MAX_BYTES = 64 * 1_024;
+/** Remembered outcomes, so that a repeated old attempt never runs again. */
+export const JOURNAL_HISTORY_MAX = 64;
+/** Preallocated journal slots: more than the writes that the longest transaction still needs once the disk is full. */
+export const JOURNAL_RESERVE_SLOTS = 12;
 
 /** Version of the journal's body. A reader refuses a newer one. */
 export const RECORD_SCHEMA = 1;

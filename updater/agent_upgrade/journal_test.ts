@@ -1,11 +1,19 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
-import { JOURNAL_HISTORY_MAX, JOURNAL_MAX_BYTES, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
 import { encodeJournal } from "../../lib/durable/journal_codec.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS, SAMPLE_START_MS, sampleAttempt } from "../../testing/samples/upgrade_samples.ts";
-import { boundedPostMortem } from "./verdict.ts";
-import { differsOnlyInDetail, RECORD_SCHEMA, recordDecoder, type Transaction, type UpdaterRecord } from "./journal.ts";
+import {
+  differsOnlyInDetail,
+  JOURNAL_HISTORY_MAX,
+  JOURNAL_MAX_BYTES,
+  RECORD_SCHEMA,
+  recordDecoder,
+  type Transaction,
+  type UpdaterRecord,
+} from "./journal.ts";
 import { transition } from "./transitions.ts";
+import { boundedPostMortem } from "./verdict.ts";
 
 const decode = recordDecoder(SAMPLE_PATHS);
 

@@ -10,7 +10,6 @@ import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { reasonOfCode } from "../../contracts/upgrade_reasons.ts";
 import { Backoff } from "../../lib/async.ts";
@@ -20,7 +19,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { selectLink } from "../../lib/durable/replace_file.ts";
 import type { Fetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { UpdaterBounds } from "../config.ts";
+import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, type UpdaterBounds } from "../config.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import { prepareCandidate } from "./candidate.ts";
 import {

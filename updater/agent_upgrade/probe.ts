@@ -9,13 +9,7 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, type FailureClass, isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, bounded } from "../../contracts/formats.ts";
-import {
-  EXEC_BUSY_PAUSE_MS,
-  EXEC_BUSY_RETRY_MS,
-  PROBE_OUTPUT_MAX_BYTES,
-  PROBE_TIMEOUT_MS,
-  SELF_TEST_REPORT_MAX_BYTES,
-} from "../../contracts/limits.ts";
+import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS, SELF_TEST_REPORT_MAX_BYTES } from "../../contracts/limits.ts";
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, READINESS_STEPS } from "../../contracts/readiness.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
@@ -24,6 +18,11 @@ import { agentCommand, type AgentSurroundings, executableProblem, newInvocationI
 import { lastLines, runBounded, type RunOutcome } from "../services/run_bounded.ts";
 import type { CandidateRunner, ProbeOutcome, Prober } from "./ports.ts";
 import { boundedPostMortem } from "./verdict.ts";
+
+/** How long to retry executing a candidate that is still open for writing, in ms: a fork can hold it briefly. */
+export const EXEC_BUSY_RETRY_MS = 1_000;
+/** Interval between those retries, in ms. */
+export const EXEC_BUSY_PAUSE_MS = 25;
 
 export interface SelfTestProberOptions extends AgentSurroundings {
   /** The real configuration, which the self-test parses. */

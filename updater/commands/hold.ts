@@ -7,16 +7,19 @@
 import { decodeBytes } from "../../contracts/codec.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { type DeviceHold, deviceHold } from "../../contracts/hold.ts";
-import { CLOCK_EARLIEST_MS, HOLD_FILE_MAX_BYTES, HOLD_MAX_S } from "../../contracts/limits.ts";
+import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
-import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
+import { HOLD_MAX_S, holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
 import type { Logger } from "../../lib/log.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES, usageError } from "../../lib/program.ts";
 import { EXIT_ACTIVE, idleCommand } from "./idle.ts";
+
+/** Maximum size of a device's hold file, in bytes: the longest reason, with room for fields added later. */
+const HOLD_FILE_MAX_BYTES = 4_096;
 
 interface HoldContext {
   readonly fs: FileSystem;

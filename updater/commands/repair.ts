@@ -6,7 +6,6 @@
  */
 import { FleetError } from "../../contracts/errors.ts";
 import type { Architecture } from "../../contracts/formats.ts";
-import { REPAIR_LOOK_AGAIN_MS, REPAIR_UPDATER_WAIT_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -19,6 +18,11 @@ import type { RepairReport } from "../repair/repair_service.ts";
 import { journalCorruption, replaceCorruptJournal } from "../repair/replace_records.ts";
 import { askRepair, ifRunning } from "../socket/client.ts";
 import { EXIT_QUARANTINED, needsRoot, type OutputFormat, renderReport } from "./status.ts";
+
+/** Time that root has to start the updater during the repair of a corrupt journal, in ms. */
+export const REPAIR_UPDATER_WAIT_MS = 10 * 60_000;
+/** Polling interval while waiting for root to start the updater, in ms. */
+export const REPAIR_LOOK_AGAIN_MS = 250;
 
 export interface RepairCommand {
   readonly paths: ManagedPaths;

@@ -7,7 +7,6 @@
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { RESERVE_REFILL_INTERVAL_MS, UPDATER_SHUTDOWN_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause } from "../../lib/async.ts";
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
@@ -36,6 +35,13 @@ import { serveUpdaterSocket } from "../socket/server.ts";
 import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import { readPackageProblem, trialEnded } from "../takeover.ts";
 import { readHold } from "./hold.ts";
+
+/**
+ * Interval between checks of the journal's reserve, in ms: slots used on a full disk are recreated once there is room.
+ */
+const RESERVE_REFILL_INTERVAL_MS = 10_000;
+/** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
+export const UPDATER_SHUTDOWN_MS = 5_000;
 
 interface ServeCommand {
   readonly paths: ManagedPaths;

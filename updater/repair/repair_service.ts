@@ -19,7 +19,7 @@ import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { absolutePath, type Architecture, bounded, detail, shortText, version } from "../../contracts/formats.ts";
-import { BINARIES_SHOWN_MAX, SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
+import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
   UPDATER_PROTOCOL,
@@ -31,7 +31,7 @@ import {
 } from "../../contracts/updater_protocol.ts";
 import type { LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import { installedBinaries, installedDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
+import { BINARIES_SHOWN_MAX, installedBinaries, installedDigest, selectedBinary } from "../agent_upgrade/binaries.ts";
 import {
   isActive,
   isRetrying,

@@ -6,16 +6,15 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import {
-  KILL_GRACE_MS,
-  OUTPUT_GRACE_MS,
-  POST_MORTEM_LINE_MAX_CHARS,
-  POST_MORTEM_LINES_MAX,
-} from "../../contracts/limits.ts";
+import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contracts/limits.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AgentCommand } from "./agent_command.ts";
 import { markedProcesses, sendSignal, signalGroup } from "./processes.ts";
+import { KILL_GRACE_MS } from "./supervisor/terminate.ts";
+
+/** How long to keep reading a process's output after it exits, in ms: a descendant may hold the pipe forever. */
+export const OUTPUT_GRACE_MS = 500;
 
 export interface RunBounds {
   readonly timeoutMs: number;

@@ -6,6 +6,9 @@ import {
 } from "../../contracts/limits.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 
+/** Delay before a service is restarted (RestartSec), in ms. */
+export const SERVICE_RESTART_DELAY_MS = 3_000;
+
 /** Configured timeouts of the agent's service. They can only lower the limits. */
 export interface ServiceBounds {
   readonly startTimeoutMs?: number;

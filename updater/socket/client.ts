@@ -5,7 +5,12 @@
  */
 import type { Decoder } from "../../contracts/codec.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
-import { REPAIR_TIMEOUT_MS, SOCKET_MESSAGE_MAX_BYTES, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
+import {
+  SOCKET_MESSAGE_MAX_BYTES,
+  SOCKET_STATUS_TIMEOUT_MS,
+  UPDATER_START_BOUND_MS,
+  UPDATER_STOP_BOUND_MS,
+} from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
   type UpdaterRefusal,
@@ -14,6 +19,9 @@ import {
 } from "../../contracts/updater_protocol.ts";
 import { exchange } from "../../lib/unix_exchange.ts";
 import { type RepairReport, type RepairRequest, repairResponse } from "../repair/repair_service.ts";
+
+/** Timeout for a repair, in ms: enough to stop the agent, start the chosen binary and respond. */
+export const REPAIR_TIMEOUT_MS = UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS;
 
 export async function askState(socket: string, signal: AbortSignal): Promise<UpdaterState> {
   const answer = await ask(socket, { request: "status" }, updaterResponse, SOCKET_STATUS_TIMEOUT_MS, signal);

@@ -4,9 +4,13 @@
  * @module
  */
 import { isFleetError } from "../../contracts/errors.ts";
-import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { type ByteReader, readToEnd, writeAll } from "../../lib/byte_io.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
+
+/** Time a client has to read its response, in ms. */
+export const SOCKET_WRITE_TIMEOUT_MS = 10_000;
+/** How long to discard a client's remaining input after responding, so that it receives the response, in ms. */
+export const SOCKET_LINGER_MS = 1_000;
 
 export type ReadOutcome =
   | { readonly kind: "request"; readonly bytes: Uint8Array }

@@ -8,20 +8,20 @@
  * @module
  */
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import {
-  SOCKET_ACCEPT_PAUSE_MS,
-  SOCKET_HANDLERS_MAX,
-  SOCKET_MESSAGE_MAX_BYTES,
-  SOCKET_READ_TIMEOUT_MS,
-  SOCKET_REFUSALS_MAX,
-  UNIX_SOCKET_PATH_MAX_BYTES,
-} from "../../contracts/limits.ts";
+import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES, SOCKET_READ_TIMEOUT_MS } from "../../contracts/limits.ts";
 import type { UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
 import { onAbort, pause } from "../../lib/async.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { type ReadOutcome, readRequest, sendResponse } from "./connection.ts";
+
+/** Maximum number of refusals sent concurrently; further connections are simply closed. */
+export const SOCKET_REFUSALS_MAX = 32;
+/** Delay after a failed accept, in ms, so that a resource such as file descriptors can free up. */
+const SOCKET_ACCEPT_PAUSE_MS = 100;
+/** Maximum length of a Unix socket path, in bytes: the kernel's 108 minus the terminating NUL. */
+export const UNIX_SOCKET_PATH_MAX_BYTES = 107;
 
 export type ResponseDocument = Readonly<Record<string, unknown>>;
 

@@ -12,10 +12,10 @@ import { errorText, type FailureClass, isFleetError } from "../../contracts/erro
 import { bounded } from "../../contracts/formats.ts";
 import {
   SHORT_TEXT_MAX_CHARS,
+  SOCKET_HANDLERS_MAX,
   SOCKET_MESSAGE_MAX_BYTES,
   SOCKET_STATUS_TIMEOUT_MS,
   SOCKET_UPGRADE_TIMEOUT_MS,
-  SOCKET_UPGRADE_WAITERS_MAX,
 } from "../../contracts/limits.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import {
@@ -31,6 +31,9 @@ import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { refuse } from "../machine/refusal.ts";
 import { type RequestServer, serveRequests, type UnixSocketPlace } from "./request_server.ts";
+
+/** Maximum number of waiting upgrade requests, which leaves half of the handlers for status. */
+export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
 
 /** `document` is the attempt as received. The digest covers all of it, including unknown fields. */
 export interface UpdaterHandlers {

@@ -4,12 +4,7 @@
  *
  * @module
  */
-import {
-  CLOCK_EARLIEST_MS,
-  CLOCK_SKEW_MAX_MS,
-  LEDGER_ENTRIES_MAX,
-  TASK_DEADLINE_MAX_S,
-} from "../../contracts/limits.ts";
+import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/limits.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import {
   type Availability,
@@ -20,7 +15,7 @@ import {
   uuidReused,
   wrongDevice,
 } from "../machine/refusal.ts";
-import { isUpgrading, type Ledger, statusOfEntry, statusOfRun, unexpired } from "./ledger.ts";
+import { isUpgrading, type Ledger, LEDGER_ENTRIES_MAX, statusOfEntry, statusOfRun, unexpired } from "./ledger.ts";
 
 export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgradeActive"> {
   readonly deviceId: string;

@@ -19,7 +19,7 @@ import {
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FAILURE_CLASSES, type FailureClass, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { detail, instant, reason, sha256Hex, shortText, uuid } from "../../contracts/formats.ts";
-import { LEDGER_ENTRIES_MAX, LEDGER_MAX_BYTES, LEDGER_RESERVE_SLOTS, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
@@ -41,6 +41,13 @@ import {
 } from "../../contracts/system_upgrade.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
+
+/** Maximum number of unexpired attempts in the ledger; more runs than this in a week indicate a loop. */
+export const LEDGER_ENTRIES_MAX = 128;
+/** Maximum size of the ledger, in bytes: every entry at its longest, and one status. */
+export const LEDGER_MAX_BYTES = 96 * 1_024;
+/** Preallocated ledger slots: more than an upgrade writes once it starts changing packages. */
+export const LEDGER_RESERVE_SLOTS = 8;
 
 /** Version of the ledger's body. A reader refuses a newer one. */
 const LEDGER_SCHEMA = 1;

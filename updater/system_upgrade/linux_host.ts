@@ -5,25 +5,24 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import {
-  APT_LOOK_TIMEOUT_MS,
-  PROCESS_POLL_MS,
-  REBOOT_RETRY_MS,
-  REBOOT_RETRY_WINDOW_MS,
-  REBOOT_SHOWS_WITHIN_MS,
-  REBOOT_UNDER_WAY_MS,
-  SYSTEM_TOOL_TIMEOUT_MS,
-} from "../../contracts/limits.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { UpdaterBounds } from "../config.ts";
-import { isSystemStopping, type SystemTool } from "../services/systemd/system_tool.ts";
+import { REBOOT_RETRY_MS, REBOOT_RETRY_WINDOW_MS, type UpdaterBounds } from "../config.ts";
+import { PROCESS_POLL_MS } from "../services/supervisor/terminate.ts";
+import { isSystemStopping, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../services/systemd/system_tool.ts";
 import type { UnitCommand } from "./apt/unit_command.ts";
 import { upgradeFailure } from "./ledger.ts";
 import type { StepResult, UpgradeHost } from "./ports.ts";
 import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
+
+/** Timeout for a query of dpkg's state or the host, in ms. */
+export const APT_LOOK_TIMEOUT_MS = 2 * 60_000;
+/** How soon a requested reboot must be visible in the service manager, in ms. */
+export const REBOOT_SHOWS_WITHIN_MS = 30_000;
+/** Time in which a reboot that is under way must end this process, in ms: twice systemd's own bound on one job. */
+export const REBOOT_UNDER_WAY_MS = 15 * 60_000;
 
 export interface LinuxHostOptions {
   readonly fs: FileSystem;

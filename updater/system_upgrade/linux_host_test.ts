@@ -1,11 +1,11 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { REBOOT_RETRY_WINDOW_MS, REBOOT_UNDER_WAY_MS, SYSTEM_TOOL_OUTPUT_MAX_BYTES } from "../../contracts/limits.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
-import type { ToolRun } from "../services/systemd/system_tool.ts";
-import { LinuxHost, parseInhibitors } from "./linux_host.ts";
+import { REBOOT_RETRY_WINDOW_MS } from "../config.ts";
+import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, type ToolRun } from "../services/systemd/system_tool.ts";
+import { LinuxHost, parseInhibitors, REBOOT_UNDER_WAY_MS } from "./linux_host.ts";
 
 /** A machine that goes down, or does not, some time after it was told to. */
 function machine({ inhibited = false, refused = false, delayMs = 0 }) {

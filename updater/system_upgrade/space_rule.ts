@@ -3,13 +3,17 @@
  *
  * @module
  */
-import {
-  BOOT_FILES_GROWTH_PERCENT,
-  UNPACKED_TO_ARCHIVE_MAX,
-  UPGRADE_BOOT_RESERVE_BYTES,
-  UPGRADE_ROOT_RESERVE_BYTES,
-  UPGRADE_VAR_RESERVE_BYTES,
-} from "../../contracts/limits.ts";
+import { UPGRADE_ROOT_RESERVE_BYTES, UPGRADE_VAR_RESERVE_BYTES } from "../../contracts/limits.ts";
+
+/**
+ * Free bytes required on a separate `/boot` or `/boot/firmware` that has no kernel to measure: enough for a typical
+ * kernel and initrd.
+ */
+const UPGRADE_BOOT_RESERVE_BYTES = 64 * 1_024 * 1_024;
+/** Allowance for growth of the next kernel and initrd, in percent. */
+export const BOOT_FILES_GROWTH_PERCENT = 10;
+/** Maximum disk bytes per archive byte: Debian's compression ratio, with old and new files present together. */
+const UNPACKED_TO_ARCHIVE_MAX = 5;
 
 /** Paths to check. One that is missing or not a mount point counts towards its parent's file system. */
 export const SPACE_PATHS = ["/", "/usr", "/var", "/var/cache/apt/archives", "/boot", "/boot/firmware"] as const;

@@ -1,6 +1,12 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { BOOT_FILES_GROWTH_PERCENT } from "../../contracts/limits.ts";
-import { bootFilesOf, type Space, SPACE_RESERVES, type SpacePath, spaceProblem } from "./space_rule.ts";
+import {
+  BOOT_FILES_GROWTH_PERCENT,
+  bootFilesOf,
+  type Space,
+  SPACE_RESERVES,
+  type SpacePath,
+  spaceProblem,
+} from "./space_rule.ts";
 
 const MIB = 1_024 * 1_024;
 const { rootBytes, varBytes, bootBytes } = SPACE_RESERVES;

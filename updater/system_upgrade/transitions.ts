@@ -9,7 +9,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { LEDGER_ENTRIES_MAX, TRANSITIONS_MAX } from "../../contracts/limits.ts";
+import { TRANSITIONS_MAX } from "../../contracts/limits.ts";
 import {
   isTerminalSystemPhase,
   type PackageGroup,
@@ -21,6 +21,7 @@ import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durabl
 import {
   isUpgrading,
   type Ledger,
+  LEDGER_ENTRIES_MAX,
   type LedgerEntry,
   type LedgerRun,
   unexpired,

@@ -8,10 +8,10 @@
  * @module
  */
 import type { Device, Liveness } from "../../../contracts/device_resource.ts";
-import { SILENCE_URGENT_FOR_MS } from "../../../contracts/limits.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { release } from "../../../testing/samples/operator_samples.ts";
+import { SILENCE_URGENT_FOR_MS } from "../../../fleet/status/task_findings.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
+import { release } from "../../../testing/samples/operator_samples.ts";
 
 const SCRAPES = 100;
 const RELEASES = 20;

@@ -8,8 +8,7 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { RECONCILE_CONCURRENCY, STATUS_WRITE_INTERVAL_MS } from "../../../contracts/limits.ts";
-import { ORPHAN_SETTLE_MS } from "../../../contracts/limits_tasks.ts";
+import { ORPHAN_SETTLE_MS } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { systemClock } from "../../../lib/deadline.ts";
@@ -17,8 +16,9 @@ import { Informer, type RunnableInformer } from "../../../lib/informer.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
+import { STATUS_WRITE_INTERVAL_MS } from "../../../operator/config.ts";
 import { BucketBinder } from "../../../operator/runtime/bucket_binder.ts";
-import { PACING, WorkQueue } from "../../../operator/runtime/work_queue.ts";
+import { PACING, RECONCILE_CONCURRENCY, WorkQueue } from "../../../operator/runtime/work_queue.ts";
 import { Tasks } from "../../../operator/tasks/tasks.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";

@@ -5,19 +5,24 @@
  */
 import { errorText, FleetError, isFleetError } from "../../../contracts/errors.ts";
 import { bounded } from "../../../contracts/formats.ts";
-import {
-  KUBE_PAGE_ITEMS,
-  KUBE_REQUEST_TIMEOUT_MS,
-  KUBE_RETRY_MAX_MS,
-  KUBE_RETRY_MIN_MS,
-  KUBE_WATCH_MIN_S,
-  KUBE_WATCH_STALL_MS,
-} from "../../../contracts/limits.ts";
 import { onAbort } from "../../../lib/async.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";
 import { type ClusterAccess, OR_KUBECTL_PROXY } from "./kubeconfig.ts";
 import { Login } from "./login.ts";
+
+/** How long a request may take, retries included, in ms: the API server's own limit. */
+const KUBE_REQUEST_TIMEOUT_MS = 60_000;
+/** Resources per page of a list: about 1 MB of devices, which is all that a listing holds undecoded. */
+export const KUBE_PAGE_ITEMS = 500;
+/** Silence after which a watch is given up for a new list, in ms. A live watch gets a bookmark every minute. */
+const KUBE_WATCH_STALL_MS = 150_000;
+/** Shortest lifetime of a watch, in s. Each asks for up to twice this, so that they do not end together. */
+const KUBE_WATCH_MIN_S = 300;
+/** Ceiling of the first pause after a failed watch, in ms. A watch that ends sooner than this has failed too. */
+export const KUBE_RETRY_MIN_MS = 800;
+/** Ceiling of every later pause, in ms. A watch that lasts longer than this resets the backoff. */
+export const KUBE_RETRY_MAX_MS = 30_000;
 
 /** The API server guarantees this much. Labels, annotations, spec and status are anybody's, and must be decoded. */
 export interface KubeObject {

@@ -7,12 +7,17 @@
  * @module
  */
 import { isFleetError } from "../../../contracts/errors.ts";
-import { KUBE_RESTORE_JUMP_REVISIONS } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import type { BusEntry, KvBucket } from "../../../lib/bus/port.ts";
 import { keyPrefix } from "../resource_document.ts";
 import { type KubeClient, type KubeObject, type KubePage, transientError } from "./client.ts";
 import { collectionPath, definitionPath, pluralOf } from "./objects.ts";
+
+/**
+ * A rise of etcd's revision that is taken for a restore: half of the billion that etcd advises for `--bump-revision`,
+ * and two months of 100 writes per second.
+ */
+export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
 
 /** Precedes a resource's embedded key, in the same bucket. */
 export const LEDGER_PREFIX = "kubernetes.";

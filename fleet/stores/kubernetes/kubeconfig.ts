@@ -16,11 +16,15 @@ import {
   text,
 } from "../../../contracts/codec.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
-import { KUBECONFIG_ITEMS_MAX, KUBECONFIG_MAX_BYTES } from "../../../contracts/limits.ts";
 import { readToEnd } from "../../../lib/byte_io.ts";
 import { readGuardedFile } from "../../../lib/config/read_config.ts";
 import { writtenText } from "../../../lib/config/written_text.ts";
 import type { Environment } from "../../../lib/http/proxy.ts";
+
+/** Maximum size of a kubeconfig or a file that it names, in bytes: hundreds of clusters with their certificates. */
+const KUBECONFIG_MAX_BYTES = 8 * 1_024 * 1_024;
+/** Maximum length of any list in a kubeconfig: more than fits {@link KUBECONFIG_MAX_BYTES} in practice. */
+const KUBECONFIG_ITEMS_MAX = 10_000;
 
 /** Where Kubernetes mounts a pod's token. */
 export const SERVICE_ACCOUNT_DIRECTORY = "/var/run/secrets/kubernetes.io/serviceaccount";

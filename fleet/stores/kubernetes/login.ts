@@ -5,11 +5,15 @@
  */
 import { defined } from "../../../contracts/defined.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
-import { KUBE_EXEC_TIMEOUT_MS, KUBE_LOGIN_REREAD_MS } from "../../../contracts/limits.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import { createClientThrough, isLoopback, proxyFor } from "../../../lib/http/proxy.ts";
 import { trustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
 import { type ClusterAccess, type ExecPlugin, OR_KUBECTL_PROXY, readMaterial } from "./kubeconfig.ts";
+
+/** How long a token or certificate from a file is reused, in ms. The kubelet renews a token 2 minutes or more early. */
+const KUBE_LOGIN_REREAD_MS = 60_000;
+/** How long an exec plugin may take, in ms: a person may have to log in with a browser. */
+const KUBE_EXEC_TIMEOUT_MS = 300_000;
 
 /** What a request needs to be authenticated. */
 export interface Session {

@@ -4,23 +4,23 @@
  * @module
  */
 import { isFleetError } from "../../../contracts/errors.ts";
-import { CONFLICT_RETRIES_MAX } from "../../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
-import { sameJson } from "../../same_json.ts";
-import type {
-  ChangesSpan,
-  MalformedChange,
-  OnMalformed,
-  ResourceInput,
-  ResourceOf,
-  ResourceStore,
-  SpecMembers,
-  StoreChange,
-  StoreDelete,
-  StoreEvent,
-  StoreWrite,
+import {
+  type ChangesSpan,
+  CONFLICT_RETRIES_MAX,
+  type MalformedChange,
+  type OnMalformed,
+  type ResourceInput,
+  type ResourceOf,
+  type ResourceStore,
+  type SpecMembers,
+  type StoreChange,
+  type StoreDelete,
+  type StoreEvent,
+  type StoreWrite,
 } from "../../resource_store.ts";
+import { sameJson } from "../../same_json.ts";
 import { type MaybeReadable, readable, remainsOf } from "../unreadable.ts";
 import {
   checkInput,

@@ -5,9 +5,9 @@
  */
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import { KUBE_RESTORE_JUMP_REVISIONS, KUBE_RETRY_MAX_MS, KUBE_RETRY_MIN_MS } from "../../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
-import { isContinuous } from "./deletion_ledger.ts";
+import { KUBE_RETRY_MAX_MS, KUBE_RETRY_MIN_MS } from "./client.ts";
+import { isContinuous, KUBE_RESTORE_JUMP_REVISIONS } from "./deletion_ledger.ts";
 import type { ClusterAccess } from "./kubeconfig.ts";
 import { KubernetesStore } from "./store.ts";
 

@@ -5,14 +5,14 @@
  */
 import type { Command } from "commander";
 import { FleetError } from "../../../contracts/errors.ts";
-import { FLEETCTL_PROBLEMS_MAX } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
 import { counted, partialList } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../../fleet/resource_store.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
+import { type Terminal, withProgress } from "../../render/terminal.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
 import type { CommandContext } from "../runner.ts";
-import { type Terminal, withProgress } from "../../render/terminal.ts";
 import { fleetImpact, type FleetState, ofKind } from "./impact.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";

@@ -4,15 +4,15 @@
  * @module
  */
 import { bounded } from "../../../contracts/formats.ts";
-import { FIELD_CHANGE_MAX_CHARS, ROLLOUT_CANARIES_MAX } from "../../../contracts/limits.ts";
+import { ROLLOUT_CANARIES_MAX } from "../../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
+import { type FieldChange, fieldChangeText } from "../../../fleet/display/field_changes.ts";
 import { counted, joined } from "../../../fleet/display/format.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { printable } from "../../../lib/printable.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { indentedLines } from "../../render/description.ts";
 import type { Paint } from "../../render/terminal.ts";
-import { type FieldChange, fieldChangeText } from "../../../fleet/display/field_changes.ts";
 import {
   type DeploymentImpact,
   type DeviceImpact,
@@ -33,6 +33,9 @@ import {
   type ScheduleImpact,
   type TaskImpact,
 } from "./task_preview.ts";
+
+/** Maximum length of one changed field that a dry run shows, in characters: an artifact with its URL and digest. */
+export const FIELD_CHANGE_MAX_CHARS = 400;
 
 export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
 

@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { FIELD_CHANGE_MAX_CHARS, FLEETCTL_PROBLEMS_MAX } from "../../../contracts/limits.ts";
-import { renderProblems } from "../apply.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
 import { plainPaint } from "../../render/terminal.ts";
+import { renderProblems } from "../apply.ts";
 import type { FleetImpact } from "./impact.ts";
-import { renderPreview } from "./preview.ts";
+import { FIELD_CHANGE_MAX_CHARS, renderPreview } from "./preview.ts";
 
 const NO_IMPACT: FleetImpact = {
   groupsFrom: "Device.spec.groups",

@@ -4,9 +4,13 @@
  * @module
  */
 import { isFleetError } from "../../../contracts/errors.ts";
-import { CONFLICT_RETRIES_MAX } from "../../../contracts/limits.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
-import type { ResourceOf, ResourceStore, SpecMembers } from "../../../fleet/resource_store.ts";
+import {
+  CONFLICT_RETRIES_MAX,
+  type ResourceOf,
+  type ResourceStore,
+  type SpecMembers,
+} from "../../../fleet/resource_store.ts";
 import { getOrSalvage, type MaybeReadable } from "../../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";

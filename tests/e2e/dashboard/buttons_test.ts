@@ -1,12 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
-import { DASHBOARD_FORM_MAX_BYTES } from "../../../contracts/limits.ts";
 import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
+import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
-import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";

@@ -1,16 +1,15 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { decodeJournal, encodeJournal } from "../../../lib/durable/journal_codec.ts";
-import { JOURNAL_MAX_BYTES } from "../../../contracts/limits.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { EXIT_CODES } from "../../../lib/program.ts";
-import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
-import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import type { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
+import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 
 interface Run {
   readonly code: number;

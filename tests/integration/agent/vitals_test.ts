@@ -1,7 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
-import { BINARIES_LISTED_MAX } from "../../../contracts/limits.ts";
+import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
-import { binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
 
 async function withDirectory(use: (directory: string) => Promise<void>): Promise<void> {
   const directory = await Deno.makeTempDir({ prefix: "fleet-vitals-" });

@@ -1,14 +1,15 @@
 /** Delta downloads when the host is hard to reach: outages, addresses, certificates and proxies. */
 import { assertEquals, assertLess } from "@std/assert";
-import { CA_BUNDLE_MAX_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { CA_BUNDLE_MAX_BYTES } from "../../../lib/http/trusted_authorities.ts";
 import { INDEX, NEW } from "../../../testing/samples/delta_samples.ts";
+import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
+import { startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { DELTA_BYTES, file, PARTIAL, publish, sequence, status, test, upgrade } from "./delta_downloads.ts";
-import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
-import { startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 /** Fails `count` requests after the first `after`, in the runtime's words. A real resolver cannot be scripted. */
 function outage(words: string, after: number, count: number): Disposable {

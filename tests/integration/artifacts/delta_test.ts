@@ -1,16 +1,12 @@
 /** Delta downloads over real TLS, with each fault of the fetch tests applied to the index and to the ranges. */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
+import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../../contracts/limits.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { referrersTag } from "../../../lib/oci/registry_session.ts";
 import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
-import { withArtifactWorld } from "./installing_device.ts";
-import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_downloads.ts";
-import { programBytes, withRegistry } from "./running_registry.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
@@ -20,6 +16,11 @@ import {
   ranged,
   startScriptedRegistry,
 } from "../../../testing/servers/artifacts/scripted_registry.ts";
+import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_downloads.ts";
+import { withArtifactWorld } from "./installing_device.ts";
+import { programBytes, withRegistry } from "./running_registry.ts";
 
 const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
   ...[408, 500, 502].map(status),

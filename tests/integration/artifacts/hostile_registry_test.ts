@@ -1,9 +1,17 @@
 /** Registries that lie, and what a device makes of it. Every byte is checked; nothing that is only said is believed. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { FETCH_RESUMES_MAX, OCI_MANIFEST_MAX_BYTES } from "../../../contracts/limits.ts";
+import { OCI_MANIFEST_MAX_BYTES } from "../../../contracts/limits.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
+import {
+  indexOver,
+  manifestOver,
+  type ScriptedRegistry,
+  startScriptedRegistry,
+} from "../../../testing/servers/artifacts/scripted_registry.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
 import {
   artifactBytes,
   type ArtifactWorld,
@@ -11,13 +19,6 @@ import {
   type InstallOutcome,
   withArtifactWorld,
 } from "./installing_device.ts";
-import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
-import {
-  indexOver,
-  manifestOver,
-  type ScriptedRegistry,
-  startScriptedRegistry,
-} from "../../../testing/servers/artifacts/scripted_registry.ts";
 
 const ARCHITECTURE = Deno.build.arch === "x86_64" ? "amd64" : "arm64";
 const PLATFORM = { architecture: ARCHITECTURE, os: "linux" };

@@ -1,11 +1,9 @@
 /** Tokens and redirects of registries: what a device carries, where it follows, and where it stops. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { FETCH_RESUMES_MAX, OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../../contracts/limits.ts";
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { OCI_REDIRECTS_MAX, OCI_TOKEN_ANSWER_MAX_BYTES } from "../../../lib/oci/registry_session.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
-import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
-import { type ArtifactWorld, type InstallOutcome, withArtifactWorld } from "./installing_device.ts";
-import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import {
   manifestOver,
@@ -13,6 +11,9 @@ import {
   type ScriptedRegistry,
   startScriptedRegistry,
 } from "../../../testing/servers/artifacts/scripted_registry.ts";
+import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
+import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
+import { type ArtifactWorld, type InstallOutcome, withArtifactWorld } from "./installing_device.ts";
 
 const BLOB = `/v2/agent/blobs/sha256:${SHA256}`;
 const MANIFEST = "/v2/agent/manifests/tag";

@@ -1,10 +1,10 @@
 /** Debian's docker-registry: what fleetctl pushes, devices install; with and without tokens, by tag and by digest. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
-import { PUSH_PIECE_BYTES } from "../../../contracts/limits.ts";
+import { PUSH_PIECE_BYTES } from "../../../fleetctl/artifacts/push_artifact.ts";
+import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { forget, install } from "./installing_device.ts";
 import { programBytes, type RegistryWorld, withRegistry } from "./running_registry.ts";
-import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 
 const ARCH = Deno.build.arch;
 const OTHER = ARCH === "x86_64" ? "aarch64" : "x86_64";

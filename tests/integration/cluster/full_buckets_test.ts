@@ -1,15 +1,16 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { MARKER_MIN_AGE_MS } from "../../../contracts/limits.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
+import { MARKER_MIN_AGE_MS } from "../../../operator/cleanup/retention.ts";
 import { Operator } from "../../../operator/operator.ts";
 import { bytes, text } from "../../../testing/conformance/bus_subject.ts";
+import { TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
 import {
   eventually,
@@ -17,7 +18,6 @@ import {
   RECOVERY_TIMEOUT_MS,
   testWithCluster,
 } from "../../../testing/servers/nats/nats_cluster.ts";
-import { TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
 
 const SPECS = BUCKET_SPECS.map((spec) => ({ ...spec, baseBytes: 16_000, bytesPerDevice: 1_000 }));
 const PATIENT = { leaderWaitMs: RECOVERY_TIMEOUT_MS, requestTimeoutMs: 30_000, watchHeartbeatMs: 5_000 };

@@ -1,15 +1,17 @@
 import { assertEquals, assertInstanceOf, assertRejects, assertStringIncludes } from "@std/assert";
 import { flag, integer, list, object, oneOf, optional } from "../../../contracts/codec.ts";
 import { errorText, FleetError } from "../../../contracts/errors.ts";
-import { CONFIG_MAX_BYTES, CONFIG_PROBLEMS_MAX, SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
 import {
+  CONFIG_MAX_BYTES,
   ConfigError,
   MODE_WORLD_ANY,
   MODE_WORLD_WRITABLE,
   readConfig,
   readGuardedFile,
   requireSecrets,
+  SECRET_FILE_MAX_BYTES,
 } from "../../../lib/config/read_config.ts";
+import { CONFIG_PROBLEMS_MAX } from "../../../lib/config/written_text.ts";
 
 const decoder = object({ port: integer(1, 9), verbose: optional(flag) });
 

@@ -1,23 +1,18 @@
 /** Real TLS, real sockets: every fault that the artifact host can be told to have. */
 import { assert, assertEquals, assertLess, assertMatch, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
-import {
-  ARTIFACT_MAX_BYTES,
-  CA_BUNDLE_MAX_BYTES,
-  DIGEST_CHUNK_BYTES,
-  FETCH_READ_BYTES,
-  FETCH_RESUMES_MAX,
-  HTTPS_CONNECT_TIMEOUT_MS,
-  HTTPS_REQUEST_TIMEOUT_MS,
-} from "../../../contracts/limits.ts";
-import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
+import { ARTIFACT_MAX_BYTES, HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
+import { DIGEST_CHUNK_BYTES } from "../../../lib/durable/file_system.ts";
+import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
+import { FETCH_READ_BYTES } from "../../../lib/fetch/transfer.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { CA_BUNDLE_MAX_BYTES } from "../../../lib/http/trusted_authorities.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { forwardingProxy, withProxies } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
 Deno.test("fetch() yields the bytes as they are", () =>

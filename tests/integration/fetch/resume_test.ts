@@ -1,12 +1,12 @@
 /** Real TLS, real sockets: what is resumed, and how often. */
 import { assertEquals, assertGreater, assertStringIncludes } from "@std/assert";
-import { FETCH_PROGRESS_MIN_BYTES, FETCH_RESUMES_MAX } from "../../../contracts/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
+import { FETCH_PROGRESS_MIN_BYTES } from "../../../lib/fetch/transfer.ts";
+import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
 Deno.test("a transfer that breaks is resumed where it broke, under no condition", () =>

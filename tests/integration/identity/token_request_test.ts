@@ -1,13 +1,12 @@
 import { assert, assertEquals, assertRejects, assertThrows } from "@std/assert";
 import { decodeJwt } from "jose";
 import { FleetError } from "../../../contracts/errors.ts";
-import { ISSUER_RESPONSE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type IdentitySettings, zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
-import { requestedWaitMs } from "../../../lib/identity/issuer.ts";
+import { ISSUER_RESPONSE_MAX_BYTES, requestedWaitMs } from "../../../lib/identity/issuer.ts";
 import { parseServiceKey, readServiceKey } from "../../../lib/identity/service_key.ts";
 import { requestToken } from "../../../lib/identity/token_request.ts";
-import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 
 Deno.test("a service user's key", async (t) => {
   await using stack = new AsyncDisposableStack();

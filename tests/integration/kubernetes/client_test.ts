@@ -4,15 +4,14 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import { PROGRAMS } from "../../../build/programs.ts";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { KUBE_PAGE_ITEMS } from "../../../contracts/limits.ts";
-import { type ClientOptions, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
+import { type ClientOptions, KUBE_PAGE_ITEMS, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
+import { clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 

@@ -1,20 +1,20 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { BRAKE_FAILURES_MIN } from "../../../contracts/limits.ts";
-import { openStore } from "../../../fleet/access/open_store.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { openStore } from "../../../fleet/access/open_store.ts";
+import { BRAKE_FAILURES_MIN } from "../../../fleet/rollout/rollout.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
-import { teamPage } from "../../../testing/fleetctl/team_page.ts";
-import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { teamPage } from "../../../testing/fleetctl/team_page.ts";
+import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
+import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
 
 const test = sharedApiServer(installCrds);
 

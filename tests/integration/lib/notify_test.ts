@@ -1,12 +1,13 @@
 import { assert, assertEquals, assertFalse, assertRejects, assertStrictEquals, assertThrows } from "@std/assert";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { NOTIFY_MESSAGE_MAX_BYTES, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { NOTIFY_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { decodeNotification, type Notification, openDatagram } from "../../../lib/systemd/notification.ts";
 import {
   createNotifier,
   listenNotifications,
   notifierFromEnvironment,
+  NOTIFY_SEND_TIMEOUT_MS,
   type NotifyReceiver,
 } from "../../../lib/systemd/notify.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";

@@ -1,5 +1,20 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import * as limits from "../../../contracts/limits.ts";
+import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
+import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
+import {
+  BUCKET_FULL_PERCENT,
+  FLEET_SILENT_PERCENT,
+  OPERATOR_DOWN_AFTER_MS,
+  QUARANTINED_URGENT_MIN,
+} from "../../../fleet/status/fleet_findings.ts";
+import {
+  DEPLOYMENT_FAILING_AFTER_MS,
+  DEPLOYMENT_FAILING_PERCENT,
+  RELEASE_FAILING_PERCENT,
+  RELEASE_STUCK_AFTER_MS,
+} from "../../../fleet/status/rollout_findings.ts";
+import { URGENT_DEVICES_MIN } from "../../../fleet/status/tally.ts";
+import { REBOOTS_OVERDUE_URGENT_MIN, SCHEDULE_LATE_AFTER_MS } from "../../../fleet/status/task_findings.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { DEPLOY, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
 
@@ -30,26 +45,24 @@ Deno.test("every alert links to its runbook, which states its severity", async (
 });
 
 Deno.test("the rules use the thresholds of fleetctl status", () => {
-  const share = (percent: number) => `>= ${limits.URGENT_DEVICES_MIN} > ${percent / 100} *`;
+  const share = (percent: number) => `>= ${URGENT_DEVICES_MIN} > ${percent / 100} *`;
   const days = (ms: number) => `${ms / 86_400_000} * 86400`;
   const thresholds = {
-    OperatorDown: `for ${limits.OPERATOR_DOWN_AFTER_MS / 60_000}m`,
-    DevicesSilent: share(limits.FLEET_SILENT_PERCENT),
-    ReleaseFailing: share(limits.RELEASE_FAILING_PERCENT),
-    DevicesQuarantined: `>= ${limits.QUARANTINED_URGENT_MIN}`,
-    RebootsOverdue: `>= ${limits.REBOOTS_OVERDUE_URGENT_MIN}`,
-    DeploymentFailing: share(limits.DEPLOYMENT_FAILING_PERCENT),
-    BucketFull: `> ${limits.BUCKET_FULL_PERCENT / 100}`,
-    CredentialsExpire: `< ${days(limits.CREDENTIALS_EXPIRY_URGENT_MS)}`,
-    CredentialsExpireSoon: `>= ${days(limits.CREDENTIALS_EXPIRY_URGENT_MS)} < ${
-      days(limits.CREDENTIALS_EXPIRY_WARNING_MS)
-    }`,
-    ReleaseStuck: `for ${limits.RELEASE_STUCK_AFTER_MS / 3_600_000}h`,
-    ScheduleLate: `> ${limits.SCHEDULE_LATE_AFTER_MS / 60_000} * 60`,
+    OperatorDown: `for ${OPERATOR_DOWN_AFTER_MS / 60_000}m`,
+    DevicesSilent: share(FLEET_SILENT_PERCENT),
+    ReleaseFailing: share(RELEASE_FAILING_PERCENT),
+    DevicesQuarantined: `>= ${QUARANTINED_URGENT_MIN}`,
+    RebootsOverdue: `>= ${REBOOTS_OVERDUE_URGENT_MIN}`,
+    DeploymentFailing: share(DEPLOYMENT_FAILING_PERCENT),
+    BucketFull: `> ${BUCKET_FULL_PERCENT / 100}`,
+    CredentialsExpire: `< ${days(CREDENTIALS_EXPIRY_URGENT_MS)}`,
+    CredentialsExpireSoon: `>= ${days(CREDENTIALS_EXPIRY_URGENT_MS)} < ${days(CREDENTIALS_EXPIRY_WARNING_MS)}`,
+    ReleaseStuck: `for ${RELEASE_STUCK_AFTER_MS / 3_600_000}h`,
+    ScheduleLate: `> ${SCHEDULE_LATE_AFTER_MS / 60_000} * 60`,
   };
   for (const [name, threshold] of Object.entries(thresholds)) {
     const rule = RULES.get(name);
     assertStringIncludes(`${rule?.expr} for ${rule?.for} `.replaceAll("\n", " "), `${threshold} `);
   }
-  assertEquals(RULES.get("DeploymentFailing")?.for, `${limits.DEPLOYMENT_FAILING_AFTER_MS / 60_000}m`);
+  assertEquals(RULES.get("DeploymentFailing")?.for, `${DEPLOYMENT_FAILING_AFTER_MS / 60_000}m`);
 });

@@ -1,10 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { nkeys } from "@nats-io/nats-core";
-import { SECRET_FILE_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
+import { connectBus } from "../../../lib/bus/connect.ts";
+import type { BusAuth } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus } from "../../../lib/bus/port.ts";
+import { SECRET_FILE_MAX_BYTES } from "../../../lib/config/read_config.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";
 import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { NATS_INFO_MAX_BYTES, NATS_SERVERS_MAX } from "../../../contracts/limits.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
-import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
+import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/connect.ts";
+import { type BusOptions, NATS_SERVERS_MAX } from "../../../lib/bus/nats_settings.ts";
+import { NATS_INFO_MAX_BYTES } from "../../../lib/bus/server_certificate.ts";
 import { type FakePeer, greetingWith, saying, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";

@@ -1,9 +1,9 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
-import { CA_BUNDLE_MAX_BYTES } from "../../../contracts/limits.ts";
-import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
-import { connectBus } from "../../../lib/bus/connect.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
+import { connectBus } from "../../../lib/bus/connect.ts";
+import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
+import { CA_BUNDLE_MAX_BYTES } from "../../../lib/http/trusted_authorities.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { greetingWith, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";

@@ -1,10 +1,10 @@
 import { headers } from "@nats-io/nats-core";
 import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
-import { NOTICE_KEYS_MAX } from "../../../contracts/limits.ts";
 import { keySubject, noticeSubject, streamName } from "../../../contracts/subjects.ts";
 import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin_bus.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
+import { NOTICE_KEYS_MAX } from "../../../lib/bus/notice_follower.ts";
 import { republishes } from "../../../lib/bus/republish.ts";
 import { bytes, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";

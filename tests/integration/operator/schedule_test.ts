@@ -1,16 +1,16 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history.ts";
-import { SCHEDULE_RUNS_KEPT } from "../../../contracts/limits.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/task_schedule.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
-import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
-import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { SCHEDULE_RUNS_KEPT } from "../../../operator/schedules/schedules.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** Stores a daily schedule, created an hour ago, whose tick is the present minute. */
 async function dueSchedule(world: InProcessFleet, suspend = false): Promise<TaskSchedule> {

@@ -1,7 +1,9 @@
 import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
 import { fileURLToPath } from "node:url";
-import * as limits from "../../../contracts/limits.ts";
+import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
+import { UPDATER_SHUTDOWN_MS } from "../../../updater/commands/serve.ts";
+import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_bounds.ts";
 
 const FOLDER = fileURLToPath(new URL("../../../deploy/systemd", import.meta.url));
 const AGENT = "fleet-agent.service";
@@ -38,9 +40,9 @@ function spanMs(text: string | undefined): number {
 
 Deno.test("the agent's unit has the seed's bounds, and starts without the updater", async () => {
   const unit = await settings(AGENT);
-  assertEquals(spanMs(unit.get("TimeoutStartSec")), limits.SERVICE_START_TIMEOUT_MS);
-  assertEquals(spanMs(unit.get("TimeoutStopSec")), limits.SERVICE_STOP_TIMEOUT_MS);
-  assertEquals(spanMs(unit.get("RestartSec")), limits.SERVICE_RESTART_DELAY_MS);
+  assertEquals(spanMs(unit.get("TimeoutStartSec")), SERVICE_START_TIMEOUT_MS);
+  assertEquals(spanMs(unit.get("TimeoutStopSec")), SERVICE_STOP_TIMEOUT_MS);
+  assertEquals(spanMs(unit.get("RestartSec")), SERVICE_RESTART_DELAY_MS);
   assertEquals([unit.get("Type"), unit.get("NotifyAccess"), unit.get("Restart")], ["notify", "main", "always"]);
   assertEquals([unit.get("User"), unit.get("StartLimitIntervalSec")], ["fleet-agent", "0"]);
   assertEquals(unit.get("ExecStart"), `${managedPaths().agentLink} --config ${managedPaths().agentConfig}`);
@@ -60,7 +62,7 @@ Deno.test("the updater's unit owns the runtime directory, and its end ends nothi
   ]);
   // Configuration and journal errors of the program's exit codes.
   assertEquals(unit.get("RestartPreventExitStatus"), "78");
-  assertLessOrEqual(limits.UPDATER_SHUTDOWN_MS, spanMs(unit.get("TimeoutStopSec")));
+  assertLessOrEqual(UPDATER_SHUTDOWN_MS, spanMs(unit.get("TimeoutStopSec")));
 });
 
 Deno.test("neither unit needs a disk that can be written in order to start", async () => {

@@ -1,6 +1,9 @@
 import { assertEquals, assertNotEquals } from "@std/assert";
-import { AGENT_OUTPUT_KEPT_BYTES, AGENT_OUTPUT_MAX_BYTES } from "../../../contracts/limits.ts";
-import { AgentOutput } from "../../../updater/services/supervisor/agent_files.ts";
+import {
+  AGENT_OUTPUT_KEPT_BYTES,
+  AGENT_OUTPUT_MAX_BYTES,
+  AgentOutput,
+} from "../../../updater/services/supervisor/agent_files.ts";
 
 Deno.test("output is kept for one start more, and bounded", async () => {
   const directory = await Deno.makeTempDir({ prefix: "fleet-output-" });

@@ -1,12 +1,16 @@
 /** Real processes: what a candidate's self-test may do, and what is left of it afterwards. */
 import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
-import { EXEC_BUSY_PAUSE_MS, PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
-import type { ProbeOutcome } from "../../../updater/agent_upgrade/ports.ts";
-import { selfTestProber, type SelfTestProberOptions } from "../../../updater/agent_upgrade/probe.ts";
-import { processInfo } from "../../../updater/services/processes.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import type { ProbeOutcome } from "../../../updater/agent_upgrade/ports.ts";
+import {
+  EXEC_BUSY_PAUSE_MS,
+  selfTestProber,
+  type SelfTestProberOptions,
+} from "../../../updater/agent_upgrade/probe.ts";
+import { processInfo } from "../../../updater/services/processes.ts";
 
 const VERSION = "2.0.0";
 const REPORT = JSON.stringify({

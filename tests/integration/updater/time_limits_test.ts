@@ -2,10 +2,8 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import {
-  FETCH_STALL_TIMEOUT_MS,
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
-  SERVICE_RESTART_DELAY_MS,
   SERVICE_START_TIMEOUT_MS,
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
@@ -13,21 +11,22 @@ import {
   SOCKET_UPGRADE_TIMEOUT_MS,
 } from "../../../contracts/limits.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { openFetchRun } from "../../../lib/http/fetch_run.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
-import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
-import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { FETCH_STALL_TIMEOUT_MS, openFetchRun } from "../../../lib/http/fetch_run.ts";
+import { silentLogger } from "../../../lib/log.ts";
 import {
   createProcessRoot,
   openService,
   type ProcessRoot,
 } from "../../../testing/conformance/process_service_subject.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_bounds.ts";
+import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import { codeOf, RawClient } from "./raw_client.ts";
 
 /** Whether a promise has settled. */

@@ -1,23 +1,23 @@
 /** Real Unix sockets: every way in which a client can misbehave gets one typed answer, and harms nobody else. */
 import { assert, assertEquals, assertMatch, assertRejects, assertThrows } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import {
-  SOCKET_HANDLERS_MAX,
-  SOCKET_LINGER_MS,
-  SOCKET_MESSAGE_MAX_BYTES,
-  SOCKET_REFUSALS_MAX,
-  SOCKET_UPGRADE_WAITERS_MAX,
-  UNIX_SOCKET_PATH_MAX_BYTES,
-} from "../../../contracts/limits.ts";
+import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { refuse } from "../../../updater/machine/refusal.ts";
-import { serveUpdaterSocket, type SocketBounds, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { refuse } from "../../../updater/machine/refusal.ts";
+import { SOCKET_LINGER_MS } from "../../../updater/socket/connection.ts";
+import { SOCKET_REFUSALS_MAX, UNIX_SOCKET_PATH_MAX_BYTES } from "../../../updater/socket/request_server.ts";
+import {
+  serveUpdaterSocket,
+  SOCKET_UPGRADE_WAITERS_MAX,
+  type SocketBounds,
+  type UpdaterHandlers,
+} from "../../../updater/socket/server.ts";
 import { codeOf, RawClient, rawExchange } from "./raw_client.ts";
 
 const STATUS = JSON.stringify({ protocol: 1, request: "status" });

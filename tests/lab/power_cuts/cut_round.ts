@@ -7,15 +7,14 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
-import { JOURNAL_MAX_BYTES } from "../../../contracts/limits.ts";
 import { decodeJournal } from "../../../lib/durable/journal_codec.ts";
-import { RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import type { LabBuild, LabFleet } from "../lab_fleet.ts";
 import { assertEnd, publishedStatus } from "../scenario.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { expectedEnd, foundProblem, type FoundState, type JournalState, type Versions } from "./after_cut.ts";
-import { type Cut, CUT_PHASES, type CutPhase, delayMs, describeCut, type Lengths } from "./cut_plan.ts";
 import { bootState, keepBootState } from "./boot_state.ts";
+import { type Cut, CUT_PHASES, type CutPhase, delayMs, describeCut, type Lengths } from "./cut_plan.ts";
 
 /** What a cut has shown. */
 export interface CutResult {

@@ -4,8 +4,8 @@
  * @module
  */
 import { assertEquals, assertLess } from "@std/assert";
-import { JOURNAL_RESERVE_SLOTS } from "../../../contracts/limits.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { JOURNAL_RESERVE_SLOTS } from "../../../updater/agent_upgrade/journal.ts";
 import { AGENT, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { assertEnd, catchIn, journalPhase, type Scenario } from "../scenario.ts";
 

@@ -2,16 +2,21 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { FETCH_STARTS_MAX, HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/limits.ts";
+import { HTTPS_REQUEST_TIMEOUT_MS, INSTALL_RESERVE_BYTES } from "../../../contracts/limits.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { partialPath, prepareCandidate, type PreparedCandidate } from "../../../updater/agent_upgrade/candidate.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { FakeFetcher } from "../../../testing/fakes/fake_fetcher.ts";
 import { FaultyFileSystem } from "../../../testing/fakes/faulty_file_system.ts";
 import { BLOCK_BYTES } from "../../../testing/fakes/memory_disk.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
+import {
+  FETCH_STARTS_MAX,
+  partialPath,
+  prepareCandidate,
+  type PreparedCandidate,
+} from "../../../updater/agent_upgrade/candidate.ts";
 
 const DIRECTORY = "/usr/lib/harmony-fleet";
 const TARGET = `${DIRECTORY}/fleet-agent-v2.0.0`;

@@ -1,10 +1,9 @@
 import { assertEquals } from "@std/assert";
-import { BINARIES_SHOWN_MAX } from "../../../contracts/limits.ts";
 import { binaryPath, managedPaths } from "../../../contracts/managed_paths.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { partialPath } from "../../../updater/agent_upgrade/candidate.ts";
-import { installedBinaries } from "../../../updater/agent_upgrade/binaries.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { BINARIES_SHOWN_MAX, installedBinaries } from "../../../updater/agent_upgrade/binaries.ts";
+import { partialPath } from "../../../updater/agent_upgrade/candidate.ts";
 
 const PATHS = managedPaths();
 

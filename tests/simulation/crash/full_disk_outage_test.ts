@@ -1,10 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
-import { JOURNAL_RESERVE_SLOTS } from "../../../contracts/limits.ts";
-import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
-import { JournalStore } from "../../../updater/agent_upgrade/journal.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { sha256Hex } from "../../../contracts/digest.ts";
+import { binaryPath } from "../../../contracts/managed_paths.ts";
+import { silentLogger } from "../../../lib/log.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import {
   attemptOf,
@@ -16,8 +13,10 @@ import {
   type Scenario,
   setUpDisk,
 } from "../../../testing/updater/simulated_device.ts";
-import { phaseOn } from "./legal_end.ts";
 import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
+import { JOURNAL_RESERVE_SLOTS, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { phaseOn } from "./legal_end.ts";
 
 /** Starts that fail in the outage, each with other last words: far more than the journal has reserve slots. */
 const FAILED_STARTS = 5 * JOURNAL_RESERVE_SLOTS;

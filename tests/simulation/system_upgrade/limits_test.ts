@@ -1,29 +1,23 @@
 import { assert, assertEquals } from "@std/assert";
 import { IntentCache } from "../../../agent/upgrade/intent_loop.ts";
-import { systemIntentSource } from "../../../agent/upgrade/system_upgrades.ts";
+import { SYSTEM_INTENTS_MAX, systemIntentSource } from "../../../agent/upgrade/system_upgrades.ts";
 import { BUCKET_SPECS, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import {
   COMMAND_NAME_MAX_CHARS,
   COMMAND_REPORT_MAX_BYTES,
   DETAIL_MAX_CHARS,
-  LEDGER_ENTRIES_MAX,
-  LEDGER_MAX_BYTES,
-  LEDGER_RESERVE_SLOTS,
   PACKAGE_NAME_MAX_CHARS,
   PACKAGES_NAMED_MAX,
   SHORT_TEXT_MAX_CHARS,
-  SYSTEM_INTENTS_MAX,
   SYSTEM_STATUS_MAX_BYTES,
   TRANSITIONS_MAX,
 } from "../../../contracts/limits.ts";
 import type { PackageGroup } from "../../../contracts/system_upgrade.ts";
 import { encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { type Ledger, ledgerDecoder, type LedgerEntry, statusOfRun } from "../../../updater/system_upgrade/ledger.ts";
-import { executeStep } from "../../../updater/system_upgrade/machine.ts";
-import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
-import { bytesOf } from "../../../testing/samples/agent_samples.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { bytesOf } from "../../../testing/samples/agent_samples.ts";
 import {
   accepted,
   LEDGER_START_MS,
@@ -33,7 +27,17 @@ import {
   sampleSystemAttempt,
   SIMULATED,
 } from "../../../testing/samples/ledger_samples.ts";
-import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import {
+  type Ledger,
+  LEDGER_ENTRIES_MAX,
+  LEDGER_MAX_BYTES,
+  LEDGER_RESERVE_SLOTS,
+  ledgerDecoder,
+  type LedgerEntry,
+  statusOfRun,
+} from "../../../updater/system_upgrade/ledger.ts";
+import { executeStep } from "../../../updater/system_upgrade/machine.ts";
+import { upgradeTransition } from "../../../updater/system_upgrade/transitions.ts";
 
 const AT = new Date(LEDGER_START_MS).toISOString();
 

@@ -6,13 +6,13 @@
  */
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { FleetCache, holdDocument } from "../../../operator/cache/fleet_cache.ts";
 import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
+import { RECONCILE_RETRY_MAX_MS, RECONCILE_RETRY_MIN_MS } from "../../../operator/runtime/work_queue.ts";
 import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
 import type { TaskContext } from "../../../operator/tasks/context.ts";
 import { RunReconciler } from "../../../operator/tasks/reconciler.ts";

@@ -7,17 +7,17 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { RUN_CLAIM_MS, TICK_LATE_MAX_MS } from "../../../contracts/limits.ts";
 import type { TaskRun } from "../../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleSpec } from "../../../contracts/task_schedule.ts";
-import { Ticks } from "../../../fleet/schedules/ticks.ts";
+import { RUN_CLAIM_MS } from "../../../fleet/schedules/schedule_plan.ts";
+import { TICK_LATE_MAX_MS, Ticks } from "../../../fleet/schedules/ticks.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { Reconcile } from "../../../operator/runtime/work_queue.ts";
 import { Schedules } from "../../../operator/schedules/schedules.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
+import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 
 const HOUR_MS = 3_600_000;
 const SKEW_MS = 5_000;

@@ -10,15 +10,18 @@ import { closeSync, openSync, readSync, renameSync, statSync, truncateSync, writ
 import { decodeBytes, type Decoded, flag, integer, object } from "../../../contracts/codec.ts";
 import { errorText, isFleetError } from "../../../contracts/errors.ts";
 import { shortText } from "../../../contracts/formats.ts";
-import {
-  AGENT_OUTPUT_KEPT_BYTES,
-  AGENT_OUTPUT_MAX_BYTES,
-  OUTPUT_TAIL_BYTES,
-  PROCESS_RECORD_MAX_BYTES,
-} from "../../../contracts/limits.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
+
+/** Size at which the process adapter trims the agent's output, in bytes. */
+export const AGENT_OUTPUT_MAX_BYTES = 4 * 1_024 * 1_024;
+/** Bytes of agent output kept after trimming. */
+export const AGENT_OUTPUT_KEPT_BYTES = 64 * 1_024;
+/** Bytes searched for the last lines of output: enough for 20 lines in any alphabet. */
+export const OUTPUT_TAIL_BYTES = 32 * 1_024;
+/** Maximum size of the process adapter's record of the agent's process, in bytes. */
+export const PROCESS_RECORD_MAX_BYTES = 4 * 1_024;
 
 const RECORD_MODE = 0o600;
 

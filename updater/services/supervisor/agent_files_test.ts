@@ -1,9 +1,8 @@
 import { assertEquals } from "@std/assert";
-import { PROCESS_RECORD_MAX_BYTES } from "../../../contracts/limits.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { createLogger, silentLogger } from "../../../lib/log.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { type ProcessRecord, ProcessRecordFile } from "./agent_files.ts";
+import { PROCESS_RECORD_MAX_BYTES, type ProcessRecord, ProcessRecordFile } from "./agent_files.ts";
 
 const PATH = "/agent-process.json";
 const RECORD: ProcessRecord = {

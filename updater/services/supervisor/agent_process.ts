@@ -5,11 +5,13 @@
  */
 import { spawn } from "node:child_process";
 import { defined } from "../../../contracts/defined.ts";
-import { ADOPTED_POLL_MS } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Notification } from "../../../lib/systemd/notification.ts";
 import type { AgentCommand } from "../agent_command.ts";
 import { isAlive, type ProcessIdentity, processInfo } from "../processes.ts";
+
+/** Interval between liveness checks of an adopted agent, which is not a child of this updater, in ms. */
+const ADOPTED_POLL_MS = 250;
 
 /** Both are unknown for an adopted process. */
 export interface ProcessExit {

@@ -4,7 +4,6 @@
  * @module
  */
 import { errorText, FleetError } from "../../../contracts/errors.ts";
-import { NOTIFY_RETRY_MAX_MS, NOTIFY_SEND_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
@@ -14,7 +13,12 @@ import {
   notifySocketPath,
   openDatagram,
 } from "../../../lib/systemd/notification.ts";
-import { listenNotifications, type NotifyReceiver } from "../../../lib/systemd/notify.ts";
+import {
+  listenNotifications,
+  NOTIFY_RETRY_MAX_MS,
+  NOTIFY_SEND_TIMEOUT_MS,
+  type NotifyReceiver,
+} from "../../../lib/systemd/notify.ts";
 
 interface NotifyInboxOptions {
   readonly path: string;

@@ -12,7 +12,6 @@
  */
 import { defined } from "../../../contracts/defined.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
-import { AGENT_OUTPUT_CHECK_MS, SERVICE_RESTART_DELAY_MS } from "../../../contracts/limits.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
@@ -21,12 +20,15 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
 import { currentBootId } from "../processes.ts";
-import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS, type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
 import { AgentOutput, ProcessRecordFile } from "./agent_files.ts";
 import { adoptAgent, AgentRun, spawnAgent } from "./agent_process.ts";
 import { NotifyInbox } from "./notify_inbox.ts";
 import { Supervision } from "./supervision.ts";
 import { terminate, type Termination } from "./terminate.ts";
+
+/** Interval between checks of the agent output's size, in ms. */
+const AGENT_OUTPUT_CHECK_MS = 1_000;
 
 export interface ProcessServiceBounds extends ServiceBounds {
   readonly restartDelayMs?: number;

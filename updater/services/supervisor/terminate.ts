@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../../contracts/limits.ts";
 import { onAbort, pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import {
@@ -15,6 +14,11 @@ import {
   sendSignal,
   signalGroup,
 } from "../processes.ts";
+
+/** How long to wait for a killed process, in ms: only one stuck in the kernel takes longer. */
+export const KILL_GRACE_MS = 2_000;
+/** Interval between checks of the rest of a process group, in ms. */
+export const PROCESS_POLL_MS = 20;
 
 /** Nothing was running, everything exited, some had to be killed, or some are still running. */
 export type Termination = "none" | "ended" | "killed" | "left";

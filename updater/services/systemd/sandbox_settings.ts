@@ -4,8 +4,7 @@
  *
  * @module
  */
-import { SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
-import { successfulOutput, type SystemTool } from "./system_tool.ts";
+import { successfulOutput, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "./system_tool.ts";
 
 /** `[Service]` settings that control the lifecycle, rather than what the processes can see and do. */
 const LIFECYCLE =

@@ -3,10 +3,17 @@
  *
  * @module
  */
-import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { lastLines, runBounded } from "../run_bounded.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./unit_properties.ts";
+
+/**
+ * Timeout for a query to the service manager or system log, in ms: both answer within a second unless the machine
+ * hangs.
+ */
+export const SYSTEM_TOOL_TIMEOUT_MS = 10_000;
+/** Maximum output of such a query, in bytes: an agent's last lines at the log's maximum line length. */
+export const SYSTEM_TOOL_OUTPUT_MAX_BYTES = 1_024 * 1_024;
 
 export interface ToolRun {
   readonly end: "exit" | "late" | "abandoned" | "broken";

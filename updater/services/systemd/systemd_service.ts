@@ -10,15 +10,23 @@
  */
 import { defined } from "../../../contracts/defined.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { POST_MORTEM_LINES_MAX, PROCESS_POLL_MS, SYSTEM_TOOL_TIMEOUT_MS } from "../../../contracts/limits.ts";
+import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { lastLines } from "../run_bounded.ts";
 import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
+import { PROCESS_POLL_MS } from "../supervisor/terminate.ts";
 import { type JobEnd, jobEndOf, startOutcomeOf, stopOutcomeOf } from "./job_outcome.ts";
-import { isSystemStopping, showUnit, systemctl, type SystemTool, systemTool } from "./system_tool.ts";
+import {
+  isSystemStopping,
+  showUnit,
+  SYSTEM_TOOL_TIMEOUT_MS,
+  systemctl,
+  type SystemTool,
+  systemTool,
+} from "./system_tool.ts";
 import type { UnitProperties } from "./unit_properties.ts";
 
 export const AGENT_UNIT = "fleet-agent.service";

@@ -1,17 +1,17 @@
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
-import {
-  SERVICE_START_TIMEOUT_MS,
-  SYSTEM_TOOL_OUTPUT_MAX_BYTES,
-  SYSTEM_TOOL_TIMEOUT_MS,
-  UPDATER_START_BOUND_MS,
-  UPDATER_STOP_BOUND_MS,
-} from "../../../contracts/limits.ts";
+import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS, UPDATER_STOP_BOUND_MS } from "../../../contracts/limits.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import type { RunOutcome } from "../run_bounded.ts";
 import type { ServiceBounds } from "../service_bounds.ts";
-import { type SystemTool, systemTool, type ToolRun } from "./system_tool.ts";
+import {
+  SYSTEM_TOOL_OUTPUT_MAX_BYTES,
+  SYSTEM_TOOL_TIMEOUT_MS,
+  type SystemTool,
+  systemTool,
+  type ToolRun,
+} from "./system_tool.ts";
 import { hasProcesses, isPopulated, systemdService } from "./systemd_service.ts";
 
 const ACTIVE = "ActiveState=active\nSubState=running\nResult=success\nInvocationID=aa\nMainPID=7\n";

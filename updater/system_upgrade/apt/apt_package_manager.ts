@@ -5,28 +5,25 @@
  */
 import { errorText, isFleetError } from "../../../contracts/errors.ts";
 import { bounded } from "../../../contracts/formats.ts";
-import {
-  APT_DOWNLOAD_TIMEOUT_MS,
-  APT_FETCH_RETRY_MS,
-  APT_FETCH_TRIES_MAX,
-  APT_LOCK_TIMEOUT_MS,
-  APT_LOOK_TIMEOUT_MS,
-  APT_REFRESH_TIMEOUT_MS,
-  APT_SIMULATE_TIMEOUT_MS,
-  APT_UPGRADE_TIMEOUT_MS,
-  KERNELS_TIMEOUT_MS,
-  POST_MORTEM_LINES_MAX,
-} from "../../../contracts/limits.ts";
+import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
 import type { ManagedPaths } from "../../../contracts/managed_paths.ts";
 import { loweredBound } from "../../../lib/config/bounds.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { makeDirectoryDurably } from "../../../lib/durable/fsync.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { UpdaterBounds } from "../../config.ts";
+import {
+  APT_DOWNLOAD_TIMEOUT_MS,
+  APT_FETCH_RETRY_MS,
+  APT_LOCK_TIMEOUT_MS,
+  APT_REFRESH_TIMEOUT_MS,
+  APT_UPGRADE_TIMEOUT_MS,
+  type UpdaterBounds,
+} from "../../config.ts";
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { oldKernels, parseKernels, removableKernels } from "../kernel_packages.ts";
 import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../ledger.ts";
+import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
 import type { PackageChange, PackageManager, PackageState, SimulatedUpgrade, StepResult } from "../ports.ts";
 import {
   ARCHIVES,
@@ -57,6 +54,13 @@ import {
   type UpgradePlan,
 } from "./parse_output.ts";
 import type { UnitCommand } from "./unit_command.ts";
+
+/** Timeout for a simulation, in ms: the slowest devices need a minute. */
+export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;
+/** Timeout for removing old kernels, in ms: each one regenerates the boot menu, possibly on an SD card. */
+const KERNELS_TIMEOUT_MS = 20 * 60_000;
+/** Maximum number of fetch failures not caused by a lock: a syncing mirror is consistent again within a minute. */
+export const APT_FETCH_TRIES_MAX = 4;
 
 export interface AptPackageManagerOptions {
   readonly fs: FileSystem;

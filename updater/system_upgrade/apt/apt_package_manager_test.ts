@@ -1,12 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
-import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { APT_FETCH_RETRY_MS, APT_FETCH_TRIES_MAX, APT_LOCK_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { APT_FETCH_RETRY_MS, APT_LOCK_TIMEOUT_MS } from "../../config.ts";
 import type { PackageManager } from "../ports.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
-import { AptPackageManager } from "./apt_package_manager.ts";
+import { APT_FETCH_TRIES_MAX, AptPackageManager } from "./apt_package_manager.ts";
 import type { UnitCommandRun } from "./unit_command.ts";
 
 /** How a command of the test ends: its exit code, and what it prints. */

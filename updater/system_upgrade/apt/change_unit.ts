@@ -8,22 +8,20 @@
  * @module
  */
 import { defined } from "../../../contracts/defined.ts";
-import {
-  APT_KILL_GRACE_MS,
-  SYSTEM_TOOL_TIMEOUT_MS,
-  UNIT_STARTS_MAX,
-  UPGRADE_RESULT_MAX_BYTES,
-  UPGRADE_UNIT_POLL_MS,
-} from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { outputLines } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";
-import { systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
+import { SYSTEM_TOOL_TIMEOUT_MS, systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
 import type { CommandEnd } from "./judge_failure.ts";
-import { commonUnitArguments } from "./unit_command.ts";
+import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "./unit_command.ts";
+
+/** Time between TERM and KILL after a timeout, in ms, so that dpkg can finish the current package. */
+export const APT_KILL_GRACE_MS = 30_000;
+/** Maximum size of the result that the unit leaves, in bytes. */
+const UPGRADE_RESULT_MAX_BYTES = 64;
 
 export interface UnitChange {
   /** Unique to the attempt and the step. */

@@ -1,10 +1,10 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { UNIT_STARTS_MAX } from "../../../contracts/limits.ts";
-import type { ToolRun } from "../../services/systemd/system_tool.ts";
+import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { replaceFile } from "../../../lib/durable/replace_file.ts";
+import type { ToolRun } from "../../services/systemd/system_tool.ts";
 import { type ChangeEnd, runChange, type UnitChange } from "./change_unit.ts";
+import { UNIT_STARTS_MAX } from "./unit_command.ts";
 
 const CHANGE: UnitChange = {
   unit: "fleet-system-upgrade-x.service",

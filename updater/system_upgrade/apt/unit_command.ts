@@ -5,24 +5,26 @@
  * @module
  */
 import { errorText } from "../../../contracts/errors.ts";
-import {
-  APT_OUTPUT_MAX_BYTES,
-  SYSTEM_TOOL_TIMEOUT_MS,
-  UNIT_STARTS_MAX,
-  UPGRADE_UNIT_POLL_MS,
-} from "../../../contracts/limits.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import { outputLines, runBounded } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";
 import {
   endTransientUnit,
   SYSTEM_TOOL_ENVIRONMENT,
+  SYSTEM_TOOL_TIMEOUT_MS,
   systemctl,
   type SystemTool,
 } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { APT_ENVIRONMENT, commandName, type CommandWords } from "./apt_commands.ts";
 import type { CommandEnd } from "./judge_failure.ts";
+
+/** Maximum size of one command's output, in bytes: a simulation of every package of a full desktop has 1 MiB. */
+const APT_OUTPUT_MAX_BYTES = 4 * 1_024 * 1_024;
+/** Interval between checks of the unit in which packages are changed, in ms. */
+export const UPGRADE_UNIT_POLL_MS = 1_000;
+/** Maximum number of requests to start the upgrade unit: one can get lost when the service manager is slow. */
+export const UNIT_STARTS_MAX = 5;
 
 export const STEP_UNIT = "fleet-system-upgrade-step.service";
 

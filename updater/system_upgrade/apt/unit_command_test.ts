@@ -1,9 +1,8 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { UNIT_STARTS_MAX } from "../../../contracts/limits.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import type { runBounded, RunOutcome } from "../../services/run_bounded.ts";
 import type { ToolRun } from "../../services/systemd/system_tool.ts";
-import { STEP_UNIT, unitCommand, type UnitCommandRun } from "./unit_command.ts";
+import { STEP_UNIT, UNIT_STARTS_MAX, unitCommand, type UnitCommandRun } from "./unit_command.ts";
 
 const NONE = { stdout: new Uint8Array(), stderr: new Uint8Array(), durationMs: 5 };
 const NEVER = new AbortController().signal;

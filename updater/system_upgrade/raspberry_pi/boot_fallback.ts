@@ -7,7 +7,6 @@
  * @module
  */
 import { FleetError } from "../../../contracts/errors.ts";
-import { BOOT_CONFIG_FILES_MAX, BOOT_CONFIG_MAX_BYTES, BOOT_COPY_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { UpgradePlan } from "../apt/parse_output.ts";
@@ -25,6 +24,13 @@ import {
   type Setting,
   valuesOf,
 } from "./config_txt.ts";
+
+/** Maximum size of `config.txt` or a file that it includes, in bytes: one that explains every option has 50 KiB. */
+const BOOT_CONFIG_MAX_BYTES = 256 * 1_024;
+/** Maximum number of boot configuration files that are read: distributions include two or three. */
+const BOOT_CONFIG_FILES_MAX = 64;
+/** Timeout for copying or checking the boot files, in ms: 200 MiB on a card that writes 200 KiB/s. */
+const BOOT_COPY_TIMEOUT_MS = 20 * 60_000;
 
 export interface PiBootFallbackOptions {
   readonly fs: FileSystem;

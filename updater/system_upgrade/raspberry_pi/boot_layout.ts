@@ -3,10 +3,12 @@
  *
  * @module
  */
-import { BOOT_CONFIG_APPEND_MAX_BYTES } from "../../../contracts/limits.ts";
 import type { UpgradePlan } from "../apt/parse_output.ts";
 import { isKernelImage } from "../kernel_packages.ts";
 import { type Setting, valuesOf } from "./config_txt.ts";
+
+/** Maximum size of a `config.txt` that gets more lines, in bytes: some boot loaders are reported to stop at 16 KiB. */
+const BOOT_CONFIG_APPEND_MAX_BYTES = 15 * 1_024;
 
 export interface BootPartition {
   /** Of `config.txt` and the files that it includes. */
