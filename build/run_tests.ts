@@ -4,30 +4,47 @@
  * @module
  */
 
+import { cpus } from "node:os";
 import { join } from "node:path";
-import { addCounts, countTests, NO_TESTS, summaryLine, type TestCounts } from "./junit_counts.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { LAB_VARIABLE } from "../tests/lab/lab_machine.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { sourcePaths } from "./source_tree.ts";
+import {
+  addResults,
+  failuresIn,
+  NO_TESTS,
+  readReport,
+  skippedLines,
+  summaryLine,
+  type TestResults,
+} from "./test_report.ts";
 import { isDocumented, type Shard, type TestSuite, testSuites } from "./test_suites.ts";
 
 const USAGE = `usage: ./dev test [--quick | --outside | SUITE...] [--jobs=N] [--list] [-- ARGUMENTS OF deno test]
 
   --quick     only the suites of ./dev ok
   --outside   only the other ones
-  --jobs=N    run N folders at a time; with 1, show each test as it runs
+  --jobs=N    run N files at a time, not as many as keep the processors busy; with 1, show each test as it runs
   --list      name the suites and run none
 `;
 
 /** A shard that hangs is stopped and has failed: a run must end by itself. */
 const SHARD_TIMEOUT_MS = 20 * 60_000;
 const KILL_AFTER_MS = 10_000;
-/** Tests spend about half their time waiting for servers and timers. The cap bounds memory. */
-const DEFAULT_JOBS = Math.min(navigator.hardwareConcurrency + 1, 6);
+/** Most shards at a time, which bounds memory. */
+const JOBS_MAX = 12;
+/** Many tests mostly wait for servers and timers. While this share of the processors is idle, another shard starts. */
+const IDLE_SHARE_MIN = 0.15;
+/** How long idleness is measured before each such start: long enough for the last shard to have begun its work. */
+const IDLE_SAMPLE_MS = 700;
+/** The order in which the suites start, so that no long shard runs alone at the end. */
+const LONGEST_FIRST = ["lab", "e2e", "compatibility", "unit", "simulation", "integration", "doc", "conformance"];
 
 interface Selection {
   readonly suites: readonly TestSuite[];
   readonly denoArgs: readonly string[];
-  readonly jobs: number;
+  readonly jobs: number | undefined;
   readonly listOnly: boolean;
 }
 
@@ -39,8 +56,8 @@ export function selectSuites(all: readonly TestSuite[], args: readonly string[])
   const names = own.filter((arg) => !arg.startsWith("-"));
   const isJobs = (arg: string) => arg.startsWith("--jobs=");
   const flags = own.filter((arg) => arg.startsWith("-") && !isJobs(arg));
-  const jobs = Number(own.findLast(isJobs)?.split("=")[1] ?? DEFAULT_JOBS);
-  if (!Number.isInteger(jobs) || jobs < 1) return "--jobs must be a whole number of at least 1";
+  const jobs = own.filter(isJobs).map((arg) => Number(arg.split("=")[1])).at(-1);
+  if (jobs !== undefined && (!Number.isInteger(jobs) || jobs < 1)) return "--jobs must be a whole number of at least 1";
   const unknownFlag = flags.find((flag) => !["--quick", "--outside", "--list"].includes(flag));
   if (unknownFlag !== undefined) return `unknown option: ${unknownFlag}`;
   const unknownName = names.find((name) => !all.some((suite) => suite.name === name));
@@ -54,8 +71,44 @@ export function selectSuites(all: readonly TestSuite[], args: readonly string[])
   return { suites, denoArgs, jobs, listOnly: flags.includes("--list") };
 }
 
-async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: string): Promise<TestCounts> {
-  const startedMs = performance.now();
+interface Load {
+  readonly running: number;
+  readonly jobs: number | undefined;
+  readonly processors: number;
+  readonly idleShare: number;
+}
+
+export function mayStartShard({ running, jobs, processors, idleShare }: Load): boolean {
+  if (jobs !== undefined) return running < jobs;
+  return running < Math.min(JOBS_MAX, 4 * processors) && (running <= processors || idleShare >= IDLE_SHARE_MIN);
+}
+
+async function measureIdleShare(): Promise<number> {
+  // In a container with a quota, the idle processors may be somebody else's.
+  const areOurs = cpus().length === navigator.hardwareConcurrency;
+  const idleMs = () => cpus().reduce((sum, cpu) => sum + cpu.times.idle, 0);
+  const before = idleMs();
+  await sleep(IDLE_SAMPLE_MS);
+  return areOurs ? (idleMs() - before) / (IDLE_SAMPLE_MS * cpus().length) : 0;
+}
+
+/** Runs the shards in their order, as many at a time as {@link mayStartShard} allows. */
+async function runAll(shards: readonly Shard[], jobs: number | undefined, run: (shard: Shard) => Promise<void>) {
+  const running = new Set<Promise<unknown>>();
+  const processors = navigator.hardwareConcurrency;
+  for (const shard of shards) {
+    let idleShare = 0;
+    while (!mayStartShard({ running: running.size, jobs, processors, idleShare })) {
+      const ended = Promise.race(running).then(() => 0);
+      idleShare = await Promise.race([measureIdleShare(), ended]);
+    }
+    const done: Promise<unknown> = run(shard).then(() => running.delete(done));
+    running.add(done);
+  }
+  await Promise.all(running);
+}
+
+async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: string): Promise<TestResults> {
   const logPath = await Deno.makeTempFile({ dir: reportDir });
   const reportPath = `${logPath}.xml`;
   const test = [Deno.execPath(), "test", "--quiet", "--allow-all", "--permit-no-files", `--junit-path=${reportPath}`];
@@ -76,11 +129,15 @@ async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: 
   ];
   const status = await child.status;
   timers.forEach(clearTimeout);
-  const counts = countTests(await Deno.readTextFile(reportPath).catch(() => "")) ?? NO_TESTS;
-  const seconds = Math.round((performance.now() - startedMs) / 1000);
-  write(`${await Deno.readTextFile(logPath)}${shard.name} ${timedOut ? "was stopped after" : "took"} ${seconds} s\n`);
+  const results = readReport(await Deno.readTextFile(reportPath).catch(() => "")) ?? NO_TESTS;
+  if (status.success) return results;
+  write(
+    `\n${shard.name} ${timedOut ? "hung and was stopped" : "failed"}:\n${
+      failuresIn(await Deno.readTextFile(logPath))
+    }\n`,
+  );
   // A module that does not load or a run that was cut off fails no test by name; it must not pass for that.
-  return !status.success && counts.failed === 0 ? addCounts(counts, { ...NO_TESTS, failed: 1 }) : counts;
+  return { ...results, failed: Math.max(results.failed, 1) };
 }
 
 async function suitesOfTree(): Promise<TestSuite[]> {
@@ -98,25 +155,44 @@ async function main(args: readonly string[]): Promise<number> {
   if (typeof selection === "string") return write(`${selection}\n${USAGE}`), 64;
   if (selection.listOnly) return write(selection.suites.map((suite) => suite.name).join("\n")), 0;
 
+  const rank = ({ name }: TestSuite) => LONGEST_FIRST.indexOf(name);
+  const shards = selection.suites.toSorted((a, b) => rank(a) - rank(b)).flatMap((suite) => suite.shards);
+  const folders = Map.groupBy(shards, (shard) => shard.folder);
+  const ended = new Map<Shard, TestResults>();
+  const sum = (some: readonly Shard[]) =>
+    some.map((shard) => ended.get(shard) ?? NO_TESTS).reduce(addResults, NO_TESTS);
   const reportDir = await Deno.makeTempDir();
-  const bySuite = new Map(selection.suites.map((suite) => [suite, NO_TESTS]));
-  // The last suites have the longest shards. Started first, none of them runs alone at the end.
-  const queue = selection.suites.flatMap((suite) => suite.shards.map((shard) => ({ suite, shard })));
-  const work = async () => {
-    for (let next = queue.pop(); next !== undefined; next = queue.pop()) {
-      const counts = await runShard(next.shard, selection, reportDir);
-      bySuite.set(next.suite, addCounts(bySuite.get(next.suite) ?? NO_TESTS, counts));
-    }
-  };
+  write(`running ${selection.suites.map((suite) => suite.name).join(", ")}`);
   try {
-    await Promise.all(Array.from({ length: Math.min(selection.jobs, queue.length) }, work));
+    await runAll(shards, selection.jobs, async (shard) => {
+      ended.set(shard, await runShard(shard, selection, reportDir));
+      const folder = folders.get(shard.folder) ?? [];
+      if (!folder.every((other) => ended.has(other))) return;
+      const progress = `${Math.floor(100 * ended.size / shards.length)}%`.padStart(4);
+      write(
+        `${progress} ${`${Math.round(performance.now() / 1000)} s`.padStart(6)}  ${shard.folder}: ${
+          summaryLine(sum(folder))
+        }`,
+      );
+    });
   } finally {
     await Deno.remove(reportDir, { recursive: true });
   }
-  for (const [suite, counts] of bySuite) write(`${suite.name}: ${summaryLine(counts)}`);
-  const total = bySuite.values().reduce(addCounts, NO_TESTS);
+  const total = sum(shards);
+  write("");
+  for (const line of skippedLines(total)) write(line);
+  if (folders.has("lab")) write(`not run: ${notRunOfLab()}`);
+  for (const shard of shards) if (sum([shard]).failed > 0) write(`failed: ${shard.name}`);
   write(summaryLine(total));
   return total.failed === 0 ? 0 : 1;
+}
+
+function notRunOfLab(): string {
+  const wanted = Deno.env.get(LAB_VARIABLE);
+  if (wanted === "1") return "the scenarios on virtual machines, which take an hour (./dev vm)";
+  return `${
+    wanted === "short" ? "most" : "the"
+  } scenarios on booted devices, which need root and hours (./dev lab, ./dev vm)`;
 }
 
 function write(line: string): void {

@@ -8,7 +8,10 @@ import { dirname } from "node:path";
 
 /** One `deno test` process. Shards run side by side, and some tests change their process's environment or umask. */
 export interface Shard {
+  /** What it runs: a file, a folder or a suite. */
   readonly name: string;
+  /** The shards of one folder share a line of progress. */
+  readonly folder: string;
   /** Arguments of `deno test` after the common ones: flags and files. */
   readonly args: readonly string[];
 }
@@ -49,17 +52,19 @@ export function testSuites(paths: readonly string[], withExamples: readonly stri
     { name: "unit", shards: shard("unit", ["--no-check", "--parallel"], tests.unit), quick: true },
     // `./dev check` covers every file, but not the examples.
     { name: "doc", shards: shard("doc", ["--doc"], withExamples.filter(isDocumented)), quick: true },
-    ...Object.keys(SLOW_SUITES).map((name) => ({ name, shards: shardsByFolder(tests[name]), quick: false })),
+    ...Object.keys(SLOW_SUITES).map((name) => ({ name, shards: slowShards(name, tests[name]), quick: false })),
   ];
   return suites.filter((suite) => suite.shards.length > 0);
 }
 
-function shardsByFolder(files: readonly string[] = []): Shard[] {
-  return [...Map.groupBy(files, dirname)].flatMap(([folder, inFolder]) => shard(folder, ["--no-check"], inFolder));
+/** A process for each file, so that no folder runs alone at the end. The lab boots one device at a time. */
+function slowShards(suite: string, files: readonly string[] = []): Shard[] {
+  if (suite === "lab") return shard(suite, ["--no-check"], files);
+  return files.map((file) => ({ name: file, folder: dirname(file), args: ["--no-check", file] }));
 }
 
 function shard(name: string, flags: readonly string[], files: readonly string[] = []): Shard[] {
-  return files.length === 0 ? [] : [{ name, args: [...flags, ...files] }];
+  return files.length === 0 ? [] : [{ name, folder: name, args: [...flags, ...files] }];
 }
 
 function isTest(path: string): boolean {

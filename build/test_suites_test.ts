@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { selectSuites } from "./run_tests.ts";
+import { mayStartShard, selectSuites } from "./run_tests.ts";
 import { testSuites } from "./test_suites.ts";
 
 const TREE = [
@@ -23,6 +23,7 @@ Deno.test("testSuites() sorts every test into one suite, and finds the documente
       name: "unit",
       shards: [{
         name: "unit",
+        folder: "unit",
         args: [
           "--no-check",
           "--parallel",
@@ -33,11 +34,16 @@ Deno.test("testSuites() sorts every test into one suite, and finds the documente
       }],
       quick: true,
     },
-    { name: "doc", shards: [{ name: "doc", args: ["--doc", "mod.ts", "lib/log.ts"] }], quick: true },
+    { name: "doc", shards: [{ name: "doc", folder: "doc", args: ["--doc", "mod.ts", "lib/log.ts"] }], quick: true },
     {
       name: "simulation",
-      shards: [{ name: "tests/simulation/crash", args: ["--no-check", "tests/simulation/crash/matrix_test.ts"] }, {
-        name: "tests/simulation/tasks",
+      shards: [{
+        name: "tests/simulation/crash/matrix_test.ts",
+        folder: "tests/simulation/crash",
+        args: ["--no-check", "tests/simulation/crash/matrix_test.ts"],
+      }, {
+        name: "tests/simulation/tasks/model_test.ts",
+        folder: "tests/simulation/tasks",
         args: ["--no-check", "tests/simulation/tasks/model_test.ts"],
       }],
       quick: false,
@@ -62,4 +68,14 @@ Deno.test("selectSuites() picks by name and by kind, and passes the rest on", ()
   assertEquals(names("--jobs=1", "doc"), ["doc"]);
   assertStringIncludes(String(names("--jobs=0")), "at least 1");
   assertStringIncludes(String(names("--fast")), "unknown option: --fast");
+});
+
+Deno.test("mayStartShard() fills idle processors, up to a cap, unless --jobs is given", () => {
+  const twoCores = { processors: 2, jobs: undefined };
+  assertEquals(mayStartShard({ ...twoCores, running: 2, idleShare: 0 }), true);
+  assertEquals(mayStartShard({ ...twoCores, running: 3, idleShare: 0.05 }), false);
+  assertEquals(mayStartShard({ ...twoCores, running: 3, idleShare: 0.5 }), true);
+  assertEquals(mayStartShard({ ...twoCores, running: 8, idleShare: 1 }), false);
+  assertEquals(mayStartShard({ ...twoCores, jobs: 1, running: 1, idleShare: 1 }), false);
+  assertEquals(mayStartShard({ ...twoCores, jobs: 5, running: 4, idleShare: 0 }), true);
 });

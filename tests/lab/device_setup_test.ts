@@ -11,7 +11,7 @@ import { waitUntil } from "../../testing/wait_until.ts";
 import { LabDevice } from "./lab_device.ts";
 import { GATEWAY } from "./lab_network.ts";
 import { LAB_SYSTEMS, type LabSystem } from "./lab_image.ts";
-import { labProblem } from "./lab_machine.ts";
+import { deviceTest, labProblem } from "./lab_machine.ts";
 import { reportResult } from "./lab_report.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../testing/builds/lab_toolchain.ts";
 
@@ -172,6 +172,5 @@ for (const system of LAB_SYSTEMS) {
   const problem = labProblem(system);
   const name =
     `compiled-device-setup on ${system}: install.sh sets up, upgrades the updater, survives a reboot, removes`;
-  if (problem === undefined) Deno.test(name, () => run(system));
-  else Deno.test({ name: `${name} (skipped: ${problem})`, ignore: true, fn: () => {} });
+  deviceTest(name, problem, () => run(system));
 }

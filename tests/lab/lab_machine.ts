@@ -68,6 +68,15 @@ export const LAB_VARIABLE = "HARMONY_LAB";
 /** The one system of a short run. */
 const SHORT_SYSTEM: LabSystem = "debian-12";
 
+/** The problem of a test that is no part of this run, and so does not count as skipped. */
+export const NOT_ASKED_FOR = "not asked for";
+
+/** Registers a test on a booted device, if this run asks for it. With any other problem it is skipped. */
+export function deviceTest(name: string, problem: string | undefined, fn: () => Promise<void>): void {
+  if (problem === undefined) Deno.test(name, fn);
+  else if (problem !== NOT_ASKED_FOR) Deno.test.ignore(`${name} (skipped: ${problem})`, fn);
+}
+
 /**
  * Why a system's devices are not booted here and now, or undefined.
  *
@@ -77,7 +86,6 @@ const SHORT_SYSTEM: LabSystem = "debian-12";
  */
 export function labProblem(system: LabSystem, inShort = true, tools: readonly string[] = []): string | undefined {
   const wanted = Deno.env.get(LAB_VARIABLE) ?? "";
-  if (wanted !== "1" && wanted !== "short") return "runs with ./dev lab";
-  if (wanted === "short" && (!inShort || system !== SHORT_SYSTEM)) return "runs with ./dev lab, not in a short run";
+  if (wanted !== "1" && !(wanted === "short" && inShort && system === SHORT_SYSTEM)) return NOT_ASKED_FOR;
   return machineProblem(tools) ?? (hasImage(system) ? undefined : "needs its image (./dev lab makes it)");
 }

@@ -2,13 +2,13 @@ import { assertEquals } from "@std/assert";
 import { CALM, testServiceManager } from "../conformance/service_manager.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { LAB_SYSTEMS } from "./lab_image.ts";
-import { labProblem } from "./lab_machine.ts";
+import { deviceTest, labProblem } from "./lab_machine.ts";
 import { createSystemdSubject, SharedDevice } from "./systemd_subject.ts";
 
 for (const system of LAB_SYSTEMS) {
   const problem = labProblem(system);
   if (problem !== undefined) {
-    Deno.test({ name: `systemd adapter on ${system}: skipped, ${problem}`, ignore: true, fn: () => {} });
+    deviceTest(`systemd adapter on ${system}`, problem, () => Promise.reject(new Error(problem)));
     continue;
   }
   const shared = new SharedDevice(system);

@@ -2,7 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
 import { LabDevice } from "./lab_device.ts";
 import { LAB_SYSTEMS } from "./lab_image.ts";
-import { labProblem } from "./lab_machine.ts";
+import { deviceTest, labProblem } from "./lab_machine.ts";
 
 const UNITS = "/mnt/units";
 const SERVICES = "fleet-updater fleet-agent";
@@ -24,23 +24,19 @@ const SET_UP = `
 for (const system of LAB_SYSTEMS) {
   const problem = labProblem(system, false);
   const name = `units on ${system}: both are started on a disk that is read-only, /tmp included`;
-  Deno.test({
-    name: problem === undefined ? name : `${name} (skipped: ${problem})`,
-    ignore: problem !== undefined,
-    fn: async () => {
-      const units = fileURLToPath(new URL("../../deploy/systemd", import.meta.url));
-      await using device = await LabDevice.create({ system, binds: { [UNITS]: units } });
-      await device.boot();
-      await device.exec(["systemctl", "is-system-running", "--wait"]);
-      await device.sh(SET_UP);
-      // The log of the system would hold the disk open; and this container's /tmp is a disk of its own.
-      await device.sh(`journalctl --relinquish-var && umount --lazy /tmp && mount -o remount,bind,ro /`);
-      assertStringIncludes((await device.exec(["touch", "/tmp/x"])).stderr, "Read-only file system");
-      const { code, stderr } = await device.exec(["systemctl", "start", ...SERVICES.split(" ")]);
-      assertEquals([code, stderr], [0, ""]);
-      for (const service of SERVICES.split(" ")) {
-        assertEquals(await device.property(service, "SubState"), "running", await device.sh("journalctl -o cat -n 9"));
-      }
-    },
+  deviceTest(name, problem, async () => {
+    const units = fileURLToPath(new URL("../../deploy/systemd", import.meta.url));
+    await using device = await LabDevice.create({ system, binds: { [UNITS]: units } });
+    await device.boot();
+    await device.exec(["systemctl", "is-system-running", "--wait"]);
+    await device.sh(SET_UP);
+    // The log of the system would hold the disk open; and this container's /tmp is a disk of its own.
+    await device.sh(`journalctl --relinquish-var && umount --lazy /tmp && mount -o remount,bind,ro /`);
+    assertStringIncludes((await device.exec(["touch", "/tmp/x"])).stderr, "Read-only file system");
+    const { code, stderr } = await device.exec(["systemctl", "start", ...SERVICES.split(" ")]);
+    assertEquals([code, stderr], [0, ""]);
+    for (const service of SERVICES.split(" ")) {
+      assertEquals(await device.property(service, "SubState"), "running", await device.sh("journalctl -o cat -n 9"));
+    }
   });
 }

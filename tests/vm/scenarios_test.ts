@@ -1,4 +1,5 @@
 import { VM_SYSTEMS } from "../lab/lab_image.ts";
+import { deviceTest } from "../lab/lab_machine.ts";
 import { runScenario } from "../lab/run_scenario.ts";
 import { RASPBERRY_PIS } from "./raspberry_pi/board.ts";
 import { MACHINES } from "./vm_device.ts";
@@ -10,7 +11,6 @@ for (const system of VM_SYSTEMS) {
   for (const scenario of scenariosOf(system)) {
     const problem = vmProblem(system, scenario.tools);
     const name = `${scenario.name} in a machine with ${system}: ${scenario.title}`;
-    if (problem === undefined) Deno.test(name, () => runScenario(scenario, system, kind));
-    else Deno.test({ name: `${name} (skipped: ${problem})`, ignore: true, fn: () => {} });
+    deviceTest(name, problem, () => runScenario(scenario, system, kind));
   }
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
-import { hasTool } from "../lab/lab_machine.ts";
+import { hasTool, NOT_ASKED_FOR } from "../lab/lab_machine.ts";
 import { CARD_TOOLS } from "./raspberry_pi/card.ts";
 import { emulatorOf } from "./vm_hardware.ts";
 import { hasVmImage } from "./vm_image.ts";
@@ -57,7 +57,7 @@ export const VM_VARIABLE = "HARMONY_VM";
  * @param tools Programs of this machine that are needed besides. Default none
  */
 export function vmProblem(system: LabSystem, tools: readonly string[] = []): string | undefined {
-  if (Deno.env.get(VM_VARIABLE) !== "1") return "runs with ./dev vm";
+  if (Deno.env.get(VM_VARIABLE) !== "1") return NOT_ASKED_FOR;
   const lacking = tools.filter((tool) => !hasTool(tool));
   if (lacking.length > 0) return `needs ${lacking.join(", ")}`;
   return vmMachineProblem([system]) ?? (hasVmImage(system) ? undefined : "needs its disk (./dev vm makes it)");
