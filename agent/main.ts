@@ -23,13 +23,13 @@ import { type AgentConfig, loadConfig } from "./config.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
-import { runAgent } from "./run_agent.ts";
-import type { AgentPorts } from "./session.ts";
-import type { Connector } from "./startup/connect_nats.ts";
-import { selfTestRun } from "./startup/self_test_run.ts";
-import { TokenKeeper } from "./startup/token_keeper.ts";
+import { runAgent } from "./lifecycle/run_agent.ts";
+import type { AgentPorts } from "./lifecycle/session.ts";
+import type { Connector } from "./lifecycle/connect_nats.ts";
+import { selfTestRun } from "./lifecycle/self_test_run.ts";
+import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
-import { watchdogIntervalMs } from "./watchdog.ts";
+import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
 
 function busOptions(config: AgentConfig, name: string, tokens: TokenKeeper | null): BusOptions {
   const { bounds, deviceId, nats } = config;

@@ -11,8 +11,8 @@ import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import type { Logger } from "../lib/log.ts";
 import { keyHolderOnly, loopbackNamesOnly, ownFormsOnly } from "./access.ts";
-import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./actions.ts";
-import { LiveFleet } from "./live_fleet.ts";
+import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./model/actions.ts";
+import { LiveFleet } from "./model/live_fleet.ts";
 import { actionPage } from "./pages/action.ts";
 import { devicesPage } from "./pages/devices.ts";
 import { nowPage } from "./pages/now.ts";
@@ -20,7 +20,7 @@ import { listPage, resourcePage } from "./pages/resource.ts";
 import { runsPage } from "./pages/runs.ts";
 import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
-import { Visit } from "./visit.ts";
+import { Visit } from "./model/visit.ts";
 
 /** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
 export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;

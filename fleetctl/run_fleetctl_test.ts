@@ -6,7 +6,7 @@ import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../testin
 import { memoryWorld, runLine } from "../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../testing/fakes/memory_terminal.ts";
 import { assertGolden } from "../testing/assert/golden.ts";
-import type { FleetctlWorld } from "./commands/runner.ts";
+import type { FleetctlWorld } from "./runner.ts";
 import { runFleetctl } from "./run_fleetctl.ts";
 
 /** Five devices, one in each common state. */

@@ -8,7 +8,7 @@ import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refi
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { shortText } from "../contracts/formats.ts";
 import { isLoopback } from "../dashboard/access.ts";
-import { DASHBOARD_POLL_MS } from "../dashboard/live_fleet.ts";
+import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
 import { Dashboard } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";

@@ -14,7 +14,7 @@ import {
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
-import { SERVICE_RESTART_DELAY_MS } from "./services/service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";
 
 /** Initial delay before retrying a rollback after an environment fault, in ms. */
 export const ROLLBACK_RETRY_MIN_MS = 5_000;

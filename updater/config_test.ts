@@ -9,7 +9,7 @@ import {
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
 import { ACCOUNT_NAME_MAX_CHARS, ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, updaterConfig } from "./config.ts";
-import { SERVICE_RESTART_DELAY_MS } from "./services/service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";
 
 const MINIMAL = { deviceId: "device-1", services: { kind: "process" } };
 const problems = (value: unknown) => decodeProblems(updaterConfig, value).map(({ message }) => message);

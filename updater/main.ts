@@ -20,7 +20,7 @@ import { serveCommand } from "./commands/serve.ts";
 import { statusCommand } from "./commands/status.ts";
 import { updaterConfig } from "./config.ts";
 import { renewLedgerCommand } from "./repair/replace_records.ts";
-import { checkCommand } from "./takeover.ts";
+import { checkCommand } from "./commands/takeover.ts";
 
 /** The caller escapes untrusted text, since the output may span several lines. */
 function print(text: string): void {

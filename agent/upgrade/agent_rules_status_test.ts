@@ -19,7 +19,7 @@ import {
   uuidOf,
   viewOf,
 } from "../../testing/samples/agent_samples.ts";
-import { LAST_DRAIN_MAX_BYTES } from "../drain.ts";
+import { LAST_DRAIN_MAX_BYTES } from "../lifecycle/drain.ts";
 import {
   decideMirror,
   identityOf,

@@ -17,12 +17,12 @@ import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { digestFile } from "../../lib/sha256_stream.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import type { Blockers } from "../reporting/blockers.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import { freeBytes } from "../reporting/vitals.ts";
-import type { AgentBuckets } from "../startup/connect_nats.ts";
+import type { AgentBuckets } from "../lifecycle/connect_nats.ts";
 import {
   type AgentIntent,
   type AgentRejection,

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { Sha256Stream } from "../../lib/sha256_stream.ts";
+import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
 import { startArtifactSource } from "./support/artifact_source.ts";
 import { benchDirectory } from "../measure/bench_directory.ts";

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { digestFile } from "../../lib/sha256_stream.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { artifactFile } from "./support/artifact_file.ts";
 import { benchDirectory } from "../measure/bench_directory.ts";

@@ -6,9 +6,9 @@
  */
 import { type AgentConfig, agentConfig } from "../../agent/config.ts";
 import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
-import { runAgent } from "../../agent/run_agent.ts";
-import type { AgentPorts } from "../../agent/session.ts";
-import { selfTestRun } from "../../agent/startup/self_test_run.ts";
+import { runAgent } from "../../agent/lifecycle/run_agent.ts";
+import type { AgentPorts } from "../../agent/lifecycle/session.ts";
+import { selfTestRun } from "../../agent/lifecycle/self_test_run.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { connectBusWithin } from "../../lib/bus/connect.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";

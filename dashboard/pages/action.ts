@@ -15,12 +15,12 @@ import {
   type RunCommand,
   shellText,
   START_RUN,
-} from "../actions.ts";
+} from "../model/actions.ts";
 import { lines } from "../parts/blocks.ts";
 import { copyable } from "../parts/findings.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import { type Content, h, KIND_PATHS, resourcePath, verbatim } from "../parts/markup.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 
 export interface ActionRequest {
   readonly action: Action;

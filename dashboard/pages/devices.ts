@@ -8,11 +8,11 @@ import { numberColumn } from "../../fleet/display/blocks.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { DEVICE_PROBLEMS, isSilent } from "../../fleet/devices/health.ts";
 import { SITE_LABEL, type SiteCounts } from "../../fleet/status/fleet_counts.ts";
-import { type AgentState, agentState } from "../live_fleet.ts";
+import { type AgentState, agentState } from "../model/live_fleet.ts";
 import { paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import { amount, type Content, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 
 export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
   ["current", "up to date", "good"],

@@ -28,7 +28,7 @@ import {
   time,
   withQuery,
 } from "../parts/markup.ts";
-import type { Report, Visit } from "../visit.ts";
+import type { Report, Visit } from "../model/visit.ts";
 import { AGENT_STATES } from "./devices.ts";
 import { resourceTable } from "./resource.ts";
 import { runMark } from "./runs.ts";

@@ -44,7 +44,7 @@ import {
   resourcePath,
   withQuery,
 } from "../parts/markup.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 
 export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<Content> {
   const { live, live: { view }, nowMs } = visit;

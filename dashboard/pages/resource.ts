@@ -16,7 +16,7 @@ import { explainChanges } from "../../fleet/releases/history.ts";
 import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { tickOutcomes } from "../../fleet/schedules/history.ts";
-import { actionsFor, APPLY } from "../actions.ts";
+import { actionsFor, APPLY } from "../model/actions.ts";
 import { advicePanel, cell, description, paged, table } from "../parts/blocks.ts";
 import { controls, findingCard } from "../parts/findings.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
@@ -34,7 +34,7 @@ import {
   resourcePath,
   time,
 } from "../parts/markup.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 
 /** Ended runs per page. */

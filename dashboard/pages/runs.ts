@@ -8,7 +8,7 @@ import { type Column, numberColumn, type Tone, toned } from "../../fleet/display
 import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import { nextTicks } from "../../fleet/schedules/kind.ts";
-import { START_RUN } from "../actions.ts";
+import { START_RUN } from "../model/actions.ts";
 import { paged, table } from "../parts/blocks.ts";
 import { controls } from "../parts/findings.ts";
 import { heading, type Page } from "../parts/layout.ts";
@@ -26,7 +26,7 @@ import {
   timeText,
   withQuery,
 } from "../parts/markup.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 import { DASHBOARD_RUNS_MAX, resourceTable } from "./resource.ts";
 
 type Run = TaskHistoryRecord;

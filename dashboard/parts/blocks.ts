@@ -4,7 +4,7 @@
  * @module
  */
 import type { Advice, Block, CellValue, Column } from "../../fleet/display/blocks.ts";
-import type { Visit } from "../visit.ts";
+import type { Visit } from "../model/visit.ts";
 import { type Content, h, link, type Markup, number, panel, withQuery } from "./markup.ts";
 
 /** Devices or resources per page: small enough to refresh on a phone. */

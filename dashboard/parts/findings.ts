@@ -7,8 +7,8 @@ import { ageOf } from "../../fleet/display/format.ts";
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { type Action, actionPath, actionsFor, commandLine, shellText } from "../actions.ts";
-import type { Visit } from "../visit.ts";
+import { type Action, actionPath, actionsFor, commandLine, shellText } from "../model/actions.ts";
+import type { Visit } from "../model/visit.ts";
 import { type Content, h, link, type Markup, number, parseSubject, resourcePath, time, withQuery } from "./markup.ts";
 
 export function copyable(command: ShellCommand): Markup {

@@ -5,8 +5,8 @@
  */
 import { age } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../live_fleet.ts";
-import type { Visit } from "../visit.ts";
+import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../model/live_fleet.ts";
+import type { Visit } from "../model/visit.ts";
 import { amount, type Content, h, type Markup, timeText } from "./markup.ts";
 
 export interface Page {

@@ -24,7 +24,7 @@ import { byteSize } from "../../fleet/display/format.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
 import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
-import { Sha256Stream } from "../../lib/sha256_stream.ts";
+import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import type { Report } from "../render/terminal.ts";
 import { artifactKind } from "./artifact_kind.ts";
 import { ARTIFACT_HEAD_BYTES } from "./push_plan.ts";

@@ -21,7 +21,7 @@ import {
 } from "../../contracts/oci_artifact.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
-import { digestFile } from "../../lib/sha256_stream.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import { type ArtifactKind, artifactKind } from "./artifact_kind.ts";
 
 /** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */

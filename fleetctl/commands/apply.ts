@@ -18,13 +18,13 @@ import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { FLEETCTL_PROBLEMS_MAX, type PlacedProblem, readManifest, repeatedInputs } from "../manifest/read_manifest.ts";
 import { indented } from "../render/description.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
-import { collect, outputOption, type OutputOptions } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "./changes/confirm.ts";
-import { type ApplyResult, planApply } from "./changes/plan.ts";
-import { previewApply, renderPreview } from "./changes/preview.ts";
-import { newBinaries, refuseRebuiltVersions } from "./changes/rebuilt_version.ts";
-import { applyInput } from "./changes/write.ts";
-import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
+import { collect, outputOption, type OutputOptions } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
+import { type ApplyResult, planApply } from "../changes/plan.ts";
+import { previewApply, renderPreview } from "../changes/preview.ts";
+import { newBinaries, refuseRebuiltVersions } from "../changes/rebuilt_version.ts";
+import { applyInput } from "../changes/write.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 

@@ -21,8 +21,8 @@ import {
 } from "../artifacts/render_artifact.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, type Report, withProgress } from "../render/terminal.ts";
-import { checked, outputOption, type OutputOptions } from "./arguments.ts";
-import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+import { checked, outputOption, type OutputOptions } from "../arguments.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
 /** Maximum number of files per push: one for each architecture. */
 export const PUSH_FILES_MAX = 2;

@@ -7,7 +7,7 @@ import { Argument, type Command } from "commander";
 import { complete, FILES, type ListResources } from "../completion/candidates.ts";
 import { SCRIPTS } from "../completion/scripts.ts";
 import { EXIT } from "../errors.ts";
-import type { CommandRunner } from "./runner.ts";
+import type { CommandRunner } from "../runner.ts";
 
 /** How long shell completion waits for the fleet, in ms: the prompt is frozen meanwhile. */
 const COMPLETION_TIMEOUT_MS = 5_000;

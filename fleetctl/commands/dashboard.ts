@@ -4,14 +4,14 @@
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
-import type { CommandLine, RunCommand } from "../../dashboard/actions.ts";
+import type { CommandLine, RunCommand } from "../../dashboard/model/actions.ts";
 import { Dashboard } from "../../dashboard/server.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { createLogger } from "../../lib/log.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, plainPaint } from "../render/terminal.ts";
-import type { CommandContext, CommandRunner, FleetctlWorld } from "./runner.ts";
+import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const HELP = `
 It listens on 127.0.0.1 until you press Ctrl-C. Its buttons run fleetctl with your login, so keep

@@ -11,12 +11,12 @@ import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../fleet/resource_store.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, namedTargetOf, type Target } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { writeOnce } from "./changes/write.ts";
+import { kindArgument, namedTargetOf, type Target } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { writeOnce } from "../changes/write.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

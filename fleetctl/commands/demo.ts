@@ -9,7 +9,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { onAbort } from "../../lib/async.ts";
 import { StopRequest } from "../../lib/program.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import type { CommandRunner } from "./runner.ts";
+import type { CommandRunner } from "../runner.ts";
 
 const HELP = `
 Five devices upgrade, reject bad releases and survive a crash. The demo needs Linux and

@@ -13,9 +13,9 @@ import {
 import { reportedValue } from "../../fleet/fleet_access.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { addDevicesCommand, type DevicesOptions } from "./arguments.ts";
+import { addDevicesCommand, type DevicesOptions } from "../arguments.ts";
 import { byName, isSelected, notFound, printTargets } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -13,9 +13,9 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { JSONPATH, jsonPrinter, yamlStream } from "../render/output.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "./arguments.ts";
+import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "../arguments.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -6,13 +6,13 @@
 import type { Command } from "commander";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { type Target, targetOf } from "./arguments.ts";
+import { type Target, targetOf } from "../arguments.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

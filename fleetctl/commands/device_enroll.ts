@@ -19,9 +19,9 @@ import { lockouts, servedBy } from "../nats/lockouts.ts";
 import { serverUrls, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
-import { checkedName } from "./arguments.ts";
+import { checkedName } from "../arguments.ts";
 import { folderOption } from "./nats_init.ts";
-import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -17,12 +17,12 @@ import type { ResourceStore, SpecMembers } from "../../fleet/resource_store.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
-import { checked, checkedName } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { changeFields, retryOnConflict, writeOnce } from "./changes/write.ts";
+import { checked, checkedName } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HOLD_HELP = `
 Examples:

@@ -2,7 +2,7 @@ import { assertEquals, assertMatch } from "@std/assert";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { EXIT } from "../errors.ts";
-import { applyInput } from "./changes/write.ts";
+import { applyInput } from "../changes/write.ts";
 
 async function open() {
   const fleet = await MemoryFleet.open();

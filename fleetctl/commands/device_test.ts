@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { applyInput } from "./changes/write.ts";
+import { applyInput } from "../changes/write.ts";
 
 /** A command's standard error, in a fleet of four devices with unencrypted logins. */
 async function warnings(line: string, ownInClear: boolean): Promise<string> {

@@ -9,8 +9,8 @@ import type { Schema } from "../../contracts/schema.ts";
 import { constraintsOf } from "../../fleet/display/constraints.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { kindOf, suggestion, withoutApiGroup } from "./arguments.ts";
-import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+import { kindOf, suggestion, withoutApiGroup } from "../arguments.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const HELP = `
 It needs no connection.

@@ -16,9 +16,9 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { jsonPrinter, listEnvelope, nameLines, yamlStream } from "../render/output.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "./arguments.ts";
+import { kindArgument, outputOption, selectorOption, type TableOptions, type Target, targetOf } from "../arguments.ts";
 import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 import { watchCommand } from "./watch.ts";
 
 const HELP = `

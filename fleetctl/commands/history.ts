@@ -14,9 +14,9 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { checkedName, outputOption, type OutputOptions } from "./arguments.ts";
+import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 type HistoryOptions = OutputOptions & { readonly name: string };
 

@@ -12,12 +12,12 @@ import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { checked, kindArgument, selectedTargetOf, type Selection, selectorOption, type Target } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { checked, kindArgument, selectedTargetOf, type Selection, selectorOption, type Target } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { findResources, isSelected, notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -16,8 +16,8 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render/output.ts";
 import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type DevicesOptions, suggestion, type TableOptions, type Target } from "./arguments.ts";
-import type { CommandContext } from "./runner.ts";
+import { type DevicesOptions, suggestion, type TableOptions, type Target } from "../arguments.ts";
+import type { CommandContext } from "../runner.ts";
 
 /** A resource that is not in the store matches only the empty selector. */
 export function isSelected(resource: Pick<Device, "metadata"> | undefined, selector: Labels): boolean {

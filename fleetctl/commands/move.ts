@@ -30,13 +30,13 @@ import {
 } from "../manifest/export_file.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type ChangeOptions, readFleet } from "./changes/confirm.ts";
-import type { FleetState } from "./changes/impact.ts";
-import { PLACEHOLDER_METADATA } from "./changes/preview.ts";
-import { deletedDeployments, previewTakeover, reviewTakeover } from "./changes/takeover_review.ts";
-import { retryOverwrite, writeOnce } from "./changes/write.ts";
+import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
+import type { FleetState } from "../changes/impact.ts";
+import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
+import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import { retryOverwrite, writeOnce } from "../changes/write.ts";
 import { deleteResource } from "./delete.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 /** Devices that `fleetctl import` writes at once. An API server lets a person have about 50 requests in flight. */
 const IMPORT_CONCURRENCY = 16;

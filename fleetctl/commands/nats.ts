@@ -10,11 +10,11 @@ import { printable } from "../../lib/printable.ts";
 import { backUp, restore, type RestoreOptions } from "../nats/backup.ts";
 import { Folder } from "../nats/folder.ts";
 import { note, type Terminal } from "../render/terminal.ts";
-import { addChangeOptions } from "./changes/confirm.ts";
+import { addChangeOptions } from "../changes/confirm.ts";
 import { addCheck } from "./nats_check.ts";
 import { addInit, INIT_HELP } from "./nats_init.ts";
 import { resumeCommand } from "./nats_resume.ts";
-import type { CommandRunner } from "./runner.ts";
+import type { CommandRunner } from "../runner.ts";
 
 const BACKUP_HELP = `
 Examples:

@@ -22,7 +22,7 @@ import { serverUrls } from "../nats/plan.ts";
 import { serverConfig } from "../nats/server_config.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { folderOption } from "./nats_init.ts";
-import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
 const CHECK_HELP = `
 Examples:

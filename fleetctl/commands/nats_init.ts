@@ -9,8 +9,8 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
-import { collect } from "./arguments.ts";
-import type { CommandRunner, FleetctlWorld } from "./runner.ts";
+import { collect } from "../arguments.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note } from "../render/terminal.ts";
 import {

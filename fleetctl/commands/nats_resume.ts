@@ -13,9 +13,9 @@ import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import { endRestoreHold, restoreHoldSince } from "../../lib/bus/restore_hold.ts";
 import { requireWholeData } from "../nats/backup.ts";
 import { note } from "../render/terminal.ts";
-import { type ChangeOptions, readFleet } from "./changes/confirm.ts";
-import { deletedDeployments, previewTakeover, reviewTakeover } from "./changes/takeover_review.ts";
-import type { CommandRunner } from "./runner.ts";
+import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
+import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import type { CommandRunner } from "../runner.ts";
 
 export async function resumeCommand(
   core: BusCore,

@@ -10,16 +10,16 @@ import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { addChangeOptions, type ChangeOptions, reviewChange } from "./changes/confirm.ts";
-import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
+import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { listEnvelope } from "../render/output.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { addDevicesCommand, type DevicesOptions, targetOf } from "./arguments.ts";
+import { addDevicesCommand, type DevicesOptions, targetOf } from "../arguments.ts";
 import { notFound, printTargets } from "./listing.ts";
 import { addReleaseHistory } from "./history.ts";
 import { addRolloutCommands } from "./release_rollout.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -13,12 +13,12 @@ import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { yamlStream } from "../render/output.ts";
-import { checkedName, outputOption, type OutputOptions } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { retryOnConflict, writeOnce } from "./changes/write.ts";
+import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const KIND = "AgentRelease";
 

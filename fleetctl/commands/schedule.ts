@@ -18,14 +18,14 @@ import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { indented } from "../render/description.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "./arguments.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { previewRun, renderTaskPreview } from "./changes/task_preview.ts";
-import { changeFields } from "./changes/write.ts";
+import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { previewRun, renderTaskPreview } from "../changes/task_preview.ts";
+import { changeFields } from "../changes/write.ts";
 import { addScheduleHistory } from "./history.ts";
 import { notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const KIND = "TaskSchedule";
 

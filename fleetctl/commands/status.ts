@@ -14,8 +14,8 @@ import { printable, printableJson, redactedJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { note, type Paint, withProgress } from "../render/terminal.ts";
-import { outputOption, type OutputOptions } from "./arguments.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import { outputOption, type OutputOptions } from "../arguments.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Exits with ${EXIT.urgent} if something needs you now, and with 0 if everything can wait.

@@ -15,10 +15,10 @@ import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks } from "./changes/confirm.ts";
-import { conflictError } from "./changes/plan.ts";
-import { offlineCanariesText, previewRun, renderTaskPreview } from "./changes/task_preview.ts";
-import { writeOnce } from "./changes/write.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/task_preview.ts";
+import { writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
@@ -33,9 +33,9 @@ import {
   selectorOption,
   type Target,
   targetOf,
-} from "./arguments.ts";
+} from "../arguments.ts";
 import { getCommand } from "./get.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 import { addTaskDevices } from "./task_devices.ts";
 import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 

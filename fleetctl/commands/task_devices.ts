@@ -18,9 +18,9 @@ import { reportedValue } from "../../fleet/fleet_access.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { addDevicesCommand, checked, type DevicesOptions } from "./arguments.ts";
+import { addDevicesCommand, checked, type DevicesOptions } from "../arguments.ts";
 import { byName, isSelected, notFound, printTargets } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

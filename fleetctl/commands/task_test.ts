@@ -16,7 +16,7 @@ import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_s
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { historyRecord } from "../../testing/samples/task_documents.ts";
-import { previewRun } from "./changes/task_preview.ts";
+import { previewRun } from "../changes/task_preview.ts";
 import { applyCommand, readManifests } from "./apply.ts";
 import { describeCommand } from "./describe.ts";
 import { getCommand } from "./get.ts";

@@ -10,8 +10,8 @@ import { printable } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { JSONPATH, jsonPrinter, yamlText } from "../render/output.ts";
 import { note } from "../render/terminal.ts";
-import { outputOption, type OutputOptions } from "./arguments.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import { outputOption, type OutputOptions } from "../arguments.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 The operator's version is that of the one that started last; it may have stopped since.

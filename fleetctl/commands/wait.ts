@@ -22,9 +22,9 @@ import {
   type Selection,
   selectorOption,
   type Target,
-} from "./arguments.ts";
+} from "../arguments.ts";
 import { isSelected, notFound } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 import { type Goal, judgeGoal, parseGoal } from "./wait_goal.ts";
 
 /** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */

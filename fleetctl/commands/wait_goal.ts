@@ -10,7 +10,7 @@ import { CONDITION_REASONS } from "../../fleet/conditions.ts";
 import { releaseProgress } from "../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { parsePath, type Path, valueText } from "../render/jsonpath.ts";
-import { suggestion } from "./arguments.ts";
+import { suggestion } from "../arguments.ts";
 
 export type Goal =
   | { readonly kind: "create" }

@@ -21,9 +21,9 @@ import {
   type TableOptions,
   type Target,
   targetOf,
-} from "./arguments.ts";
+} from "../arguments.ts";
 import { isSelected, tableColumns, tableLayout, tableRows } from "./listing.ts";
-import type { CommandContext, CommandRunner } from "./runner.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
 
 const HELP = `
 Examples:

@@ -11,7 +11,7 @@ import { labelPairs } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
-import { findKind } from "../commands/arguments.ts";
+import { findKind } from "../arguments.ts";
 import { elementOf } from "../commands/explain.ts";
 import { JSONPATH } from "../render/output.ts";
 

@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { memoryWorld } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import type { FleetctlWorld } from "../commands/runner.ts";
+import type { FleetctlWorld } from "../runner.ts";
 import { runFleetctl } from "../run_fleetctl.ts";
 
 async function offered(line: string, changes: Partial<FleetctlWorld> = {}): Promise<string> {

@@ -5,4 +5,4 @@
  */
 export * from "../../contracts/canonical_json.ts";
 export * from "../../contracts/digest.ts";
-export * from "../sha256_stream.ts";
+export * from "../durable/sha256_stream.ts";

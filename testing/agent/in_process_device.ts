@@ -5,8 +5,8 @@
  */
 import { type AgentConfig, agentConfig } from "../../agent/config.ts";
 import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
-import { runAgent } from "../../agent/run_agent.ts";
-import type { AgentPorts, Session } from "../../agent/session.ts";
+import { runAgent } from "../../agent/lifecycle/run_agent.ts";
+import type { AgentPorts, Session } from "../../agent/lifecycle/session.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";

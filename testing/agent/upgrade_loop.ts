@@ -5,7 +5,7 @@
  */
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
 import { Blockers } from "../../agent/reporting/blockers.ts";
-import type { AgentBuckets } from "../../agent/startup/connect_nats.ts";
+import type { AgentBuckets } from "../../agent/lifecycle/connect_nats.ts";
 import type { LastDrain } from "../../agent/upgrade/agent_rules.ts";
 import { AgentUpgrades } from "../../agent/upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";

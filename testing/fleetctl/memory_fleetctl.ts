@@ -4,7 +4,7 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import type { FleetctlWorld } from "../../fleetctl/commands/runner.ts";
+import type { FleetctlWorld } from "../../fleetctl/runner.ts";
 import { EXIT } from "../../fleetctl/errors.ts";
 import type { Terminal } from "../../fleetctl/render/terminal.ts";
 import { runFleetctl } from "../../fleetctl/run_fleetctl.ts";

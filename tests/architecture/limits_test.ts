@@ -15,9 +15,9 @@ import {
   DRAIN_PUBLISH_TIMEOUT_MS,
   DRAIN_RECORD_TIMEOUT_MS,
   DRAIN_STATUS_TIMEOUT_MS,
-} from "../../agent/drain.ts";
+} from "../../agent/lifecycle/drain.ts";
 import { HEARTBEAT_MIN_GAP_MS } from "../../agent/reporting/heartbeat.ts";
-import { DRAIN_CLOSE_TIMEOUT_MS } from "../../agent/run_agent.ts";
+import { DRAIN_CLOSE_TIMEOUT_MS } from "../../agent/lifecycle/run_agent.ts";
 import {
   ARTIFACT_MAX_BYTES,
   DETAIL_MAX_CHARS,
@@ -81,7 +81,7 @@ import { REPAIR_LOOK_AGAIN_MS, REPAIR_UPDATER_WAIT_MS } from "../../updater/comm
 import { UPDATER_SHUTDOWN_MS } from "../../updater/commands/serve.ts";
 import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS } from "../../updater/config.ts";
 import { OUTPUT_GRACE_MS } from "../../updater/services/run_bounded.ts";
-import { SERVICE_RESTART_DELAY_MS } from "../../updater/services/service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "../../updater/services/service_manager.ts";
 import {
   AGENT_OUTPUT_KEPT_BYTES,
   AGENT_OUTPUT_MAX_BYTES,
@@ -89,7 +89,7 @@ import {
 } from "../../updater/services/supervisor/agent_files.ts";
 import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../updater/services/supervisor/terminate.ts";
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, SYSTEM_TOOL_TIMEOUT_MS } from "../../updater/services/systemd/system_tool.ts";
-import { REPAIR_TIMEOUT_MS } from "../../updater/socket/client.ts";
+import { REPAIR_TIMEOUT_MS } from "../../updater/commands/socket_client.ts";
 import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../updater/socket/connection.ts";
 import { SOCKET_UPGRADE_WAITERS_MAX } from "../../updater/socket/server.ts";
 import { productNumbers } from "./product_numbers.ts";

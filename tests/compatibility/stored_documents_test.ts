@@ -1,6 +1,6 @@
 /** Every document that an earlier release has stored is read by today's programs, and nothing of it is lost. */
 import { assertEquals, assertObjectMatch } from "@std/assert";
-import { readLastDrain } from "../../agent/drain.ts";
+import { readLastDrain } from "../../agent/lifecycle/drain.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";

@@ -9,7 +9,7 @@ import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import type { FileSystem, LinkedFileSystem } from "../../lib/durable/file_system.ts";
 import { joinPath, splitPath } from "../../lib/durable/path.ts";
-import { digestFile } from "../../lib/sha256_stream.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
 
 /** Managed binaries that a repair report lists: more than a person reads, less than a socket message holds. */
 export const BINARIES_SHOWN_MAX = 200;

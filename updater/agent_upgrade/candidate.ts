@@ -25,7 +25,7 @@ import { removeStaleTemps, replaceFileWith } from "../../lib/durable/replace_fil
 import type { Fetcher, FetchRequest, IndexedArtifact } from "../../lib/fetch/fetcher.ts";
 import { BusyError } from "../../lib/http/fetch_error.ts";
 import { FETCH_RESUME_MIN_MS } from "../../lib/http/fetch_run.ts";
-import { Sha256Stream } from "../../lib/sha256_stream.ts";
+import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { installedDigest } from "./binaries.ts";
 import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
 

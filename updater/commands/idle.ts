@@ -13,7 +13,7 @@ import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { isActive, isQuarantined, isRetrying, JournalStore, statusOf } from "../agent_upgrade/journal.ts";
 import { currentBootId } from "../services/processes.ts";
-import { askState, ifRunning } from "../socket/client.ts";
+import { askState, ifRunning } from "./socket_client.ts";
 import { isUpgrading, LedgerStore } from "../system_upgrade/ledger.ts";
 import { EXIT_QUARANTINED } from "./status.ts";
 

@@ -16,7 +16,7 @@ import { installedBinaries } from "../agent_upgrade/binaries.ts";
 import { isRetrying } from "../agent_upgrade/journal.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
 import { journalCorruption, replaceCorruptJournal } from "../repair/replace_records.ts";
-import { askRepair, ifRunning } from "../socket/client.ts";
+import { askRepair, ifRunning } from "./socket_client.ts";
 import { EXIT_QUARANTINED, needsRoot, type OutputFormat, renderReport } from "./status.ts";
 
 /** Time that root has to start the updater during the repair of a corrupt journal, in ms. */

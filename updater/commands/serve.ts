@@ -33,7 +33,7 @@ import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
 import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
-import { readPackageProblem, trialEnded } from "../takeover.ts";
+import { readPackageProblem, trialEnded } from "./takeover.ts";
 import { readHold } from "./hold.ts";
 
 /**

@@ -14,7 +14,7 @@ import { EXIT_CODES } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { isRetrying } from "../agent_upgrade/journal.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
-import { askRepair, askState } from "../socket/client.ts";
+import { askRepair, askState } from "./socket_client.ts";
 
 export type OutputFormat = "text" | "json";
 

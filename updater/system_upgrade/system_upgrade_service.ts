@@ -24,7 +24,7 @@ import { refuse } from "../machine/refusal.ts";
 import { systemTool } from "../services/systemd/system_tool.ts";
 import { admitUpgrade } from "./admission.ts";
 import { AptPackageManager } from "./apt/apt_package_manager.ts";
-import { unitCommand } from "./apt/unit_command.ts";
+import { unitCommand } from "./unit_command.ts";
 import { isUpgrading, LedgerStore, statusOfRun } from "./ledger.ts";
 import { LinuxHost } from "./linux_host.ts";
 import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";

@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { API_VERSION } from "../../../contracts/resource.ts";
-import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/actions.ts";
+import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";

@@ -1,7 +1,7 @@
 /** Behavior that depends on how the agent's parts are wired together. */
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
-import type { AgentPorts } from "../../../agent/session.ts";
+import type { AgentPorts } from "../../../agent/lifecycle/session.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";

@@ -1,5 +1,5 @@
 import { assertEquals, assertInstanceOf, assertMatch, assertObjectMatch, assertRejects } from "@std/assert";
-import { StartupError } from "../../../agent/startup/readiness.ts";
+import { StartupError } from "../../../agent/lifecycle/readiness.ts";
 import type { AgentUpgradeStatus } from "../../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";

@@ -1,6 +1,6 @@
 /** What an agent does while it waits for Podman. */
 import { assertEquals, assertRejects } from "@std/assert";
-import { StartupError } from "../../../agent/startup/readiness.ts";
+import { StartupError } from "../../../agent/lifecycle/readiness.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { attemptOf, bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";

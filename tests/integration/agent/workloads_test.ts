@@ -1,6 +1,6 @@
 /** Workloads of a whole agent in this process: everything is real but the broker, the updater and the engine. */
 import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "@std/assert";
-import { StartupError } from "../../../agent/startup/readiness.ts";
+import { StartupError } from "../../../agent/lifecycle/readiness.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
 import { uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";

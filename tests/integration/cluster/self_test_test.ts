@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { selfTestRun } from "../../../agent/startup/self_test_run.ts";
+import { selfTestRun } from "../../../agent/lifecycle/self_test_run.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";

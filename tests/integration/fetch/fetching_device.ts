@@ -6,7 +6,7 @@
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { Clock } from "../../../lib/deadline.ts";
-import { Sha256Stream } from "../../../lib/sha256_stream.ts";
+import { Sha256Stream } from "../../../lib/durable/sha256_stream.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import { httpsFetcher } from "../../../lib/fetch/fetcher.ts";
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";

@@ -3,7 +3,7 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import { isFleetError } from "../../../contracts/errors.ts";
 import { DIGEST_CHUNK_BYTES } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
-import { digestFile } from "../../../lib/sha256_stream.ts";
+import { digestFile } from "../../../lib/durable/sha256_stream.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 
 async function withFile(bytes: Uint8Array, run: (path: string) => Promise<void>): Promise<void> {

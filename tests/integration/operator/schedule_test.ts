@@ -3,7 +3,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../../contracts/task_schedule.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
+import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { SCHEDULE_RUNS_KEPT } from "../../../operator/schedules/schedules.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";

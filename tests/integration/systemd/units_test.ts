@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../contracts/limits.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { UPDATER_SHUTDOWN_MS } from "../../../updater/commands/serve.ts";
-import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_manager.ts";
 
 const FOLDER = fileURLToPath(new URL("../../../deploy/systemd", import.meta.url));
 const AGENT = "fleet-agent.service";

@@ -25,7 +25,7 @@ import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_manager.ts";
 import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
 import { codeOf, RawClient } from "./raw_client.ts";
 

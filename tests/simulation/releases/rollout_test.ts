@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { CANARY_DEFERRAL_MAX_MS } from "../../../fleet/rollout/canaries.ts";
-import { changeFields } from "../../../fleetctl/commands/changes/write.ts";
+import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { bytesOf } from "../../../testing/samples/agent_samples.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";

@@ -20,7 +20,7 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
 import { currentBootId } from "../processes.ts";
-import { SERVICE_RESTART_DELAY_MS, type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
+import { SERVICE_RESTART_DELAY_MS, type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_manager.ts";
 import { AgentOutput, ProcessRecordFile } from "./agent_files.ts";
 import { adoptAgent, AgentRun, spawnAgent } from "./agent_process.ts";
 import { NotifyInbox } from "./notify_inbox.ts";

@@ -16,7 +16,7 @@ import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { lastLines } from "../run_bounded.ts";
-import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_bounds.ts";
+import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_manager.ts";
 import { PROCESS_POLL_MS } from "../supervisor/terminate.ts";
 import { type JobEnd, jobEndOf, startOutcomeOf, stopOutcomeOf } from "./job_outcome.ts";
 import {

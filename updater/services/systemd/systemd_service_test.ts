@@ -4,7 +4,7 @@ import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS, UPDATER_STOP_BOUND_MS
 import { systemClock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import type { RunOutcome } from "../run_bounded.ts";
-import type { ServiceBounds } from "../service_bounds.ts";
+import type { ServiceBounds } from "../service_manager.ts";
 import {
   SYSTEM_TOOL_OUTPUT_MAX_BYTES,
   SYSTEM_TOOL_TIMEOUT_MS,

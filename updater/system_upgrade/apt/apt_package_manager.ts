@@ -53,7 +53,7 @@ import {
   type PlannedArchive,
   type UpgradePlan,
 } from "./parse_output.ts";
-import type { UnitCommand } from "./unit_command.ts";
+import type { UnitCommand } from "../unit_command.ts";
 
 /** Timeout for a simulation, in ms: the slowest devices need a minute. */
 export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;

@@ -16,7 +16,7 @@ import { SYSTEM_TOOL_TIMEOUT_MS, systemctl, type SystemTool } from "../../servic
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
 import { commandName, type CommandWords } from "./apt_commands.ts";
 import type { CommandEnd } from "./judge_failure.ts";
-import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "./unit_command.ts";
+import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "../unit_command.ts";
 
 /** Time between TERM and KILL after a timeout, in ms, so that dpkg can finish the current package. */
 export const APT_KILL_GRACE_MS = 30_000;

@@ -10,7 +10,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { UpgradePlan } from "../apt/parse_output.ts";
-import type { UnitCommand } from "../apt/unit_command.ts";
+import type { UnitCommand } from "../unit_command.ts";
 import type { BootFallback, FallbackState, UpgradeHost } from "../ports.ts";
 import { bootBytesFor, type Space } from "../space_rule.ts";
 import { type BootLayout, bootLayout, type KnownLayout, remainingRisks } from "./boot_layout.ts";

@@ -1,0 +1,169 @@
+/**
+ * The agent's lifecycle: lock, startup, READY, loops, drain.
+ *
+ * @module
+ */
+import { errorText } from "../../contracts/errors.ts";
+import { aborted } from "../../lib/async.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import { withDeadline } from "../../lib/deadline.ts";
+import type { AgentConfig } from "../config.ts";
+import { drain, writeLastDrain } from "./drain.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+import type { AgentPorts, Session } from "./session.ts";
+import { ReadinessReporter, StartupError, startupErrorOf } from "./readiness.ts";
+import { runStartup, takeLock } from "./run_startup.ts";
+import { feedWatchdog } from "./watchdog.ts";
+
+/** How long a drain waits for loops and connections to end, in ms. */
+export const DRAIN_CLOSE_TIMEOUT_MS = 3_000;
+
+interface AgentOptions {
+  readonly config: AgentConfig;
+  readonly facts: DeviceFacts;
+  readonly ports: AgentPorts;
+  readonly onReady?: (session: Session) => void;
+}
+
+interface Loop {
+  run(signal: AbortSignal): Promise<void>;
+}
+
+/** The agent's background loops. An unexpected error in one of them stops the agent. */
+class Loops {
+  readonly #ending = new AbortController();
+  readonly #running = new Map<Loop, Promise<void>>();
+  readonly #failure = Promise.withResolvers<never>();
+
+  constructor() {
+    this.#failure.promise.catch(() => {});
+  }
+
+  /** Rejects when a loop throws. */
+  get failure(): Promise<never> {
+    return this.#failure.promise;
+  }
+
+  /** Does nothing if the loop has been started before. */
+  start(loop: Loop): void {
+    if (this.#running.has(loop)) return;
+    const running = loop.run(this.#ending.signal).catch((error) => {
+      if (!this.#ending.signal.aborted) this.#failure.reject(error);
+    });
+    this.#running.set(loop, running);
+  }
+
+  end(): void {
+    this.#ending.abort();
+  }
+
+  async ended(): Promise<void> {
+    await Promise.all(this.#running.values());
+  }
+}
+
+/**
+ * Runs the agent until the signal aborts. Before READY it then stops immediately; after READY it drains.
+ *
+ * @throws {StartupError} if it does not become READY; the failure class determines the exit code
+ */
+export async function runAgent(options: AgentOptions, signal: AbortSignal): Promise<void> {
+  const { config, ports } = options;
+  const reporter = new ReadinessReporter(ports.notifier, ports.log);
+  const loops = new Loops();
+  let bus: Bus | undefined;
+  await reporter.enter("lock", "taking the lock");
+  const lock = await takeLock(ports, config.paths).catch((error) => failed(reporter, signal, error));
+  try {
+    let visible: Session | undefined;
+    const session = await runStartup({
+      ...options,
+      reporter,
+      onBus: (connection) => bus = connection,
+      onVisible: (started) => {
+        visible = started;
+        loops.start(started.heartbeats);
+      },
+      onPodmanWait: ({ upgrades }) => loops.start(upgrades),
+    }, signal).catch((error) => failed(reporter, signal, error, visible));
+    await serve(options, session, reporter, loops, signal);
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    ports.log.info("stopped before it was ready", { step: reporter.state.step });
+  } finally {
+    loops.end();
+    await closeAll(options, loops, bus);
+    lock.release();
+  }
+}
+
+/** Reports a failed startup step to the service manager and, if connected, to NATS. */
+async function failed(
+  reporter: ReadinessReporter,
+  signal: AbortSignal,
+  error: unknown,
+  visible?: Session,
+): Promise<never> {
+  const failure = startupErrorOf(reporter.state.step, error);
+  if (failure instanceof StartupError && !signal.aborted) {
+    await reporter.fail(failure.step, failure);
+    if (visible?.bus.connected === true) await visible.publishInfo().catch(() => {});
+  }
+  throw failure;
+}
+
+async function serve(
+  { config, facts, onReady, ports }: AgentOptions,
+  session: Session,
+  reporter: ReadinessReporter,
+  loops: Loops,
+  signal: AbortSignal,
+): Promise<void> {
+  const { clock, log, notifier } = ports;
+  await notifier.notify({ ready: true, mainPid: Deno.pid, status: `agent ${facts.version} is ready` }, signal);
+  reporter.ready();
+  session.gate.open();
+  loops.start({ run: () => session.readBinary() });
+  startLoops(ports, session, loops);
+  session.upgrades.wake();
+  session.heartbeats.wake();
+  log.info("ready", { deviceId: config.deviceId, version: facts.version });
+  onReady?.(session);
+  const defect: unknown = await Promise.race([aborted(signal), loops.failure, session.closed]).catch((error) => error);
+  loops.end();
+  await drain({
+    deviceId: config.deviceId,
+    gate: session.gate,
+    client: ports.client,
+    bus: session.bus,
+    status: session.agentUpgrades.status,
+    record: (last) => writeLastDrain(ports.fileSystem, config.paths.lastDrain, last),
+    notifier,
+    mutationTimeoutMs: config.bounds.drainMutationTimeoutMs,
+    clock,
+    log,
+  });
+  if (defect !== undefined) throw defect;
+}
+
+function startLoops({ clock, log, notifier, watchdogMs }: AgentPorts, session: Session, loops: Loops): void {
+  const { desired, progress, statuses, upgrades, workloads } = session;
+  for (const loop of [upgrades, desired, statuses, workloads]) {
+    if (loop !== null) loops.start(loop);
+  }
+  if (watchdogMs === null) return;
+  loops.start({ run: (ending) => feedWatchdog({ intervalMs: watchdogMs, notifier, progress, clock, log }, ending) });
+}
+
+async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefined): Promise<void> {
+  const { clock, log } = ports;
+  try {
+    await withDeadline(DRAIN_CLOSE_TIMEOUT_MS, "close connections", async () => {
+      await loops.ended();
+      await bus?.close();
+    }, { clock });
+  } catch (error) {
+    // The process is about to exit, which closes whatever is left.
+    log.warn("cannot close a connection", { error: errorText(error) });
+  }
+}

@@ -1,0 +1,213 @@
+/**
+ * The steps from taking the lock to READY, in order.
+ *
+ * @module
+ */
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
+import type { TransactionView, UpdaterState } from "../../contracts/updater_protocol.ts";
+import { warnOfClearLogin } from "../../lib/bus/clear_login.ts";
+import type { Bus } from "../../lib/bus/port.ts";
+import { withDeadline } from "../../lib/deadline.ts";
+import type { ProcessLock } from "../../lib/durable/process_lock.ts";
+import type { AgentConfig } from "../config.ts";
+import { readLastDrain } from "./drain.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+import { type AgentPorts, Session } from "./session.ts";
+import { clockProblem, connectNats, openBuckets } from "./connect_nats.ts";
+import { type ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
+
+interface StartupOptions {
+  readonly config: AgentConfig;
+  readonly facts: DeviceFacts;
+  readonly ports: AgentPorts;
+  readonly reporter: ReadinessReporter;
+  /** Hands over the connection, so that it is closed however startup ends. */
+  readonly onBus: (bus: Bus) => void;
+  /** Called once the device info is published, which makes the device visible. */
+  readonly onVisible: (session: Session) => void;
+  /** Called if Podman does not answer. A system upgrade may have broken it, and the next one may mend it. */
+  readonly onPodmanWait: (session: Session) => void;
+}
+
+/** Runs the steps that follow {@link takeLock}. @throws {StartupError} naming the failed step */
+export async function runStartup(options: StartupOptions, signal: AbortSignal): Promise<Session> {
+  const { config, facts, onVisible, ports, reporter } = options;
+  const window = new RetryWindow({
+    windowMs: config.bounds.natsRetryWindowMs,
+    pauseMs: config.bounds.startupRetryMs,
+    clock: ports.clock,
+    reporter,
+  });
+  const podmanError = await podmanProblem(options, signal);
+  await reporter.enter("clock", "checking the clock");
+  const clockError = clockProblem(ports.clock.nowMs());
+  if (clockError !== null) ports.log.warn("the clock is not set", { error: clockError.message });
+  const session = await openSession(options, window, signal);
+  await reporter.enter("device-info", "publishing device info");
+  await askUpdaterOnce(options, session, signal);
+  await window.retry("device-info", () => session.publishInfo(), signal);
+  onVisible(session);
+  if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
+  const state = await awaitUpdater(options, session, signal);
+  await reporter.enter("version", `this agent is ${facts.version}`);
+  requireVersion(options, state);
+  await reporter.enter("snapshot", "loading the desired state");
+  await window.retry("snapshot", () => session.desired.take(), signal);
+  await reporter.enter("status", "publishing the transaction's status");
+  await window.retry("status", () => publishActive(session, state), signal);
+  return session;
+}
+
+/**
+ * Tries Podman once and returns the error, if any. Retries come after connecting to NATS, so that a device waiting for
+ * Podman does not look offline.
+ */
+async function podmanProblem({ ports, reporter }: StartupOptions, signal: AbortSignal): Promise<FleetError | null> {
+  const { engine, log } = ports;
+  await reporter.enter("podman", engine === null ? "Podman is not enabled" : "connecting to Podman");
+  if (engine === null) return null;
+  try {
+    log.debug("Podman is reachable", { version: await engine.version(signal) });
+    return null;
+  } catch (error) {
+    signal.throwIfAborted();
+    if (!isFleetError(error)) throw error;
+    return error;
+  }
+}
+
+async function awaitPodman(
+  { onPodmanWait, ports, reporter }: StartupOptions,
+  window: RetryWindow,
+  session: Session,
+  problem: FleetError,
+  signal: AbortSignal,
+): Promise<void> {
+  await reporter.enter("podman", "connecting to Podman");
+  await reporter.wait("podman", problem, window.leftMs);
+  session.heartbeats.wake();
+  onPodmanWait(session);
+  await window.retry("podman", async () => void await ports.engine?.version(signal), signal);
+}
+
+async function openSession(options: StartupOptions, window: RetryWindow, signal: AbortSignal): Promise<Session> {
+  const { config, facts, onBus, ports, reporter } = options;
+  const { clock, connect, fileSystem, log } = ports;
+  const bus = await connectNats({ connect, window, reporter, clock }, signal);
+  onBus(bus);
+  warnOfClearLogin(bus, log);
+  await reporter.enter("buckets", "opening buckets");
+  const buckets = await window.retry("buckets", () => openBuckets(bus), signal);
+  const lastDrain = await readLastDrain(fileSystem, config.paths.lastDrain, log);
+  const session = new Session({ config, facts, ports, bus, buckets, reporter, lastDrain });
+  bus.onStatus((status) => session.onBusStatus(status));
+  return session;
+}
+
+/**
+ * Asks the updater briefly before the first device info, which would otherwise suggest that the device has no
+ * capabilities. A slow updater is awaited in a later step.
+ */
+async function askUpdaterOnce({ config, ports }: StartupOptions, session: Session, signal: AbortSignal): Promise<void> {
+  const { clock } = ports;
+  try {
+    const { startupRetryMs } = config.bounds;
+    await withDeadline(startupRetryMs, "ask the updater", (asking) => session.updater.ask(asking), { clock, signal });
+  } catch (error) {
+    signal.throwIfAborted();
+    if (!isFleetError(error)) throw error;
+  }
+}
+
+function requireVersion({ config, facts, ports }: StartupOptions, { transaction }: UpdaterState): void {
+  const verdict = judgeVersion(facts.version, transaction, config.paths);
+  if (verdict.kind === "wrong") throw new StartupError("version", verdict.message, "version");
+  if (verdict.kind === "differs") ports.log.warn("unexpected version", { detail: verdict.message });
+}
+
+/** Publishes the status of an active transaction. A finished one is left to the intent loop. */
+async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
+  if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
+  if (await agentUpgrades.mirror(state)) return;
+  throw new FleetError("Cannot publish the status: another writer changed it", {
+    code: "E_BUS_CONFLICT",
+    retry: "transient",
+    failureClass: "environment",
+  });
+}
+
+/**
+ * Waits indefinitely for the updater's state, which READY requires. Heartbeats and device info show the wait, and the
+ * service manager's start timeout eventually restarts the agent.
+ */
+async function awaitUpdater(
+  { config, ports, reporter }: StartupOptions,
+  { heartbeats, updater }: Session,
+  signal: AbortSignal,
+): Promise<UpdaterState> {
+  await reporter.enter("updater", "reading the updater's transaction");
+  while (true) {
+    signal.throwIfAborted();
+    try {
+      return await updater.ask(signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!isFleetError(error)) throw error;
+      await reporter.wait("updater", error, null);
+      heartbeats.wake();
+      await ports.clock.sleep(config.bounds.startupRetryMs, signal);
+    }
+  }
+}
+
+type VersionVerdict =
+  | { readonly kind: "fits" }
+  /** Not the version that the journal implies, but allowed to run. */
+  | { readonly kind: "differs"; readonly message: string }
+  /** An activation started the wrong binary, which must not become READY. */
+  | { readonly kind: "wrong"; readonly message: string };
+
+function previousVersion(paths: ManagedPaths, previousPath: string): string | undefined {
+  try {
+    return versionOfBinary(paths, previousPath);
+  } catch {
+    // A repair may have selected a binary outside the managed directory.
+    return undefined;
+  }
+}
+
+/** The compiled version must equal the target while `activating`; in other phases a mismatch is only logged. */
+export function judgeVersion(
+  compiled: string,
+  transaction: TransactionView | null,
+  paths: ManagedPaths,
+): VersionVerdict {
+  if (transaction === null) return { kind: "fits" };
+  const { phase, targetVersion, previousPath } = transaction;
+  if (phase === "activating") {
+    if (compiled === targetVersion) return { kind: "fits" };
+    return { kind: "wrong", message: `this agent is ${compiled}, but the updater is activating ${targetVersion}` };
+  }
+  const expected = phase === "committed" ? targetVersion : previousVersion(paths, previousPath);
+  if (expected === undefined || expected === compiled) return { kind: "fits" };
+  return { kind: "differs", message: `this agent is ${compiled}, but the journal (${phase}) expects ${expected}` };
+}
+
+const STATE_DIRECTORY_MODE = 0o750;
+
+/**
+ * Makes this the device's only agent, before anything else is touched.
+ *
+ * @throws {StartupError} of class `environment` if another agent holds the lock, which is not this binary's fault
+ */
+export async function takeLock(
+  ports: Pick<AgentPorts, "fileSystem" | "lock">,
+  paths: Pick<ManagedPaths, "agentLock" | "agentStateDirectory">,
+): Promise<ProcessLock> {
+  await ports.fileSystem.makeDirectory(paths.agentStateDirectory, STATE_DIRECTORY_MODE);
+  const lock = await ports.lock(paths.agentLock);
+  if (lock !== null) return lock;
+  throw new StartupError("lock", `Cannot start: another agent holds the lock ${paths.agentLock}`, "environment");
+}

@@ -1,0 +1,253 @@
+/**
+ * Wires together the parts of an agent that is connected to NATS.
+ *
+ * @module
+ */
+import { BUCKETS } from "../../contracts/buckets.ts";
+import { errorText, FleetError } from "../../contracts/errors.ts";
+import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
+import type { Bus, BusStatus } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import type { ProcessLock } from "../../lib/durable/process_lock.ts";
+import type { Logger } from "../../lib/log.ts";
+import { digestFile } from "../../lib/durable/sha256_stream.ts";
+import type { Notifier } from "../../lib/systemd/notify.ts";
+import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
+import { exposedBinds } from "../podman/exposed_binds.ts";
+import type { ContainerEngine } from "../podman/port.ts";
+import { Blockers } from "../reporting/blockers.ts";
+import { ClockSkew } from "../reporting/clock_skew.ts";
+import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
+import { HeartbeatLoop } from "../reporting/heartbeat.ts";
+import { OutageReporter } from "../reporting/outage_reporter.ts";
+import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
+import type { AgentBuckets, Connector } from "./connect_nats.ts";
+import type { ReadinessReporter } from "./readiness.ts";
+import type { TokenKeeper } from "./token_keeper.ts";
+import type { LastDrain } from "../upgrade/agent_rules.ts";
+import { AgentUpgrades, InstallSpace } from "../upgrade/agent_upgrades.ts";
+import { IntentLoop } from "../upgrade/intent_loop.ts";
+import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
+import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
+import { LoopProgress } from "./watchdog.ts";
+import { viewsWithoutEngine } from "../workloads/deployment_view.ts";
+import { DesiredStateFollower } from "../workloads/desired_state_follower.ts";
+import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
+import { MutationGate } from "../workloads/mutation_gate.ts";
+import { StatusPublisher } from "../workloads/status_publisher.ts";
+import { WorkloadLoop } from "../workloads/workload_loop.ts";
+
+/** The agent's connections to the outside: `main.ts` creates the real ones, tests pass fakes. */
+export interface AgentPorts {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly notifier: Notifier;
+  readonly connect: Connector;
+  /** Set if the agent gets its own access tokens. */
+  readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
+  readonly client: UpdaterClient;
+  /** Null when the agent manages no workloads. */
+  readonly engine: ContainerEngine | null;
+  /** Takes the single-agent lock without waiting; null if another process holds it. */
+  readonly lock: (path: string) => Promise<ProcessLock | null>;
+  readonly fileSystem: FileSystem;
+  /** Source of randomness in [0, 1). */
+  readonly random: () => number;
+  /** Null if the service manager has no watchdog for this process. */
+  readonly watchdogMs: number | null;
+  /** How often the agent has started since boot, if the service manager reports it. */
+  readonly restarts: number | undefined;
+}
+
+interface SessionOptions {
+  readonly config: AgentConfig;
+  readonly facts: DeviceFacts;
+  readonly ports: AgentPorts;
+  readonly bus: Bus;
+  readonly buckets: AgentBuckets;
+  readonly reporter: ReadinessReporter;
+  readonly lastDrain: LastDrain | null;
+}
+
+function givenUp(): FleetError {
+  return new FleetError("Cannot continue: the NATS client closed the connection permanently", {
+    code: "E_BUS_CLOSED",
+    retry: "transient",
+    failureClass: "environment",
+  });
+}
+
+export class Session {
+  readonly bus: Bus;
+  readonly gate = new MutationGate();
+  readonly progress: LoopProgress;
+  readonly desired: DesiredStateFollower;
+  readonly updater: UpdaterMonitor;
+  readonly agentUpgrades: AgentUpgrades;
+  readonly upgrades: IntentLoop;
+  readonly heartbeats: HeartbeatLoop;
+  readonly statuses: StatusPublisher;
+  /** Null when the agent manages no workloads. */
+  readonly workloads: WorkloadLoop | null;
+  readonly #options: SessionOptions;
+  readonly #blockers = new Blockers(() => this.heartbeats.wake());
+  readonly #deviceInfo: DeviceInfoPublisher;
+  readonly #clockSkew: ClockSkew;
+  readonly #outage: OutageReporter;
+  readonly #closed = Promise.withResolvers<never>();
+  #binarySha256: string | undefined;
+
+  constructor(options: SessionOptions) {
+    const { bus, buckets, config: { bounds, deviceId, paths, root }, facts, lastDrain, ports } = options;
+    const { client, clock, log } = ports;
+    const common = { deviceId, bus, blockers: this.#blockers, clock, log, rereadMs: bounds.statusRereadMs };
+    this.#options = options;
+    this.bus = bus;
+    this.progress = new LoopProgress(clock, bounds.loopStallMs);
+    this.#closed.promise.catch(() => {});
+    this.#outage = new OutageReporter(log, (text) => {
+      if (this.gate.isOpen) void ports.notifier.notify({ status: text });
+    });
+    const runsContainers = ports.engine !== null;
+    this.#deviceInfo = new DeviceInfoPublisher({ ...common, facts, runsContainers, bucket: buckets.deviceInfo });
+    this.#clockSkew = new ClockSkew(common);
+    this.heartbeats = this.#heartbeatLoop();
+
+    this.desired = new DesiredStateFollower({
+      ...common,
+      bucket: buckets.desiredState,
+      onProgress: () => this.progress.record("desired-state"),
+      onChange: () => this.#desiredChanged(),
+    });
+    this.statuses = new StatusPublisher({
+      ...common,
+      bind: () => bus.bucket(BUCKETS.deploymentStatus),
+      random: ports.random,
+      onProgress: () => this.progress.record("deployment-status"),
+    });
+    this.workloads = this.#workloadLoop();
+
+    const isReady = () => options.reporter.state.step === "ready";
+    const upgrading = { ...common, bounds, client, isReady, wake: () => this.upgrades.wake() };
+    const space = new InstallSpace(ports.fileSystem, paths);
+    this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
+    this.agentUpgrades = new AgentUpgrades({ ...upgrading, facts, buckets, lastDrain, space });
+    const systemUpgrades = new SystemUpgrades({
+      ...upgrading,
+      heartbeats: this.heartbeats,
+      freeBytes: async () => ({ usr: await freeBytes(`${root}/usr`), var: await freeBytes(`${root}/var`) }),
+    });
+    this.upgrades = new IntentLoop({
+      reconcilers: [this.agentUpgrades, systemUpgrades],
+      updater: this.updater,
+      bounds,
+      clock,
+      onChange: () => this.heartbeats.wake(),
+      onProgress: () => this.progress.record("upgrade"),
+    });
+  }
+
+  /** @throws {FleetError} `E_BUS_*` */
+  async publishInfo(): Promise<void> {
+    await this.#deviceInfo.publish({
+      step: this.#options.reporter.state.step,
+      blocked: this.#blocked(),
+      binarySha256: this.#binarySha256,
+      updater: this.updater.summary,
+      hold: this.updater.hold,
+    });
+  }
+
+  /** Hashes the running binary for the device info: a version number alone does not identify a build. */
+  async readBinary(): Promise<void> {
+    const { config: { paths }, facts, ports: { fileSystem, log } } = this.#options;
+    if (facts.form === "source") return;
+    try {
+      const digest = await digestFile(fileSystem, paths.agentLink, { maxBytes: ARTIFACT_MAX_BYTES });
+      this.#binarySha256 = digest?.sha256;
+    } catch (error) {
+      log.warn("cannot read the agent's binary", { path: paths.agentLink, error: errorText(error) });
+    }
+  }
+
+  /** Rejects when the NATS client closes the connection permanently. */
+  get closed(): Promise<never> {
+    return this.#closed.promise;
+  }
+
+  onBusStatus(status: BusStatus): void {
+    this.#outage.onStatus(status);
+    if (status.kind === "closed") this.#closed.reject(givenUp());
+    if (status.kind !== "connected") return;
+    this.#clockSkew.invalidate();
+    // The broker may have lost our documents during the outage.
+    this.#deviceInfo.invalidate();
+    this.statuses.invalidate();
+    this.upgrades.invalidate();
+    this.heartbeats.wake();
+  }
+
+  #blocked(): string | undefined {
+    return this.#options.reporter.state.blocked ?? this.#blockers.text();
+  }
+
+  #desiredChanged(): void {
+    if (this.workloads === null) this.statuses.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
+    else this.workloads.wake();
+  }
+
+  #workloadLoop(): WorkloadLoop | null {
+    const { config, ports } = this.#options;
+    const { bounds, deviceId, paths, podman } = config;
+    const { clock, engine, fileSystem, log, random } = ports;
+    if (engine === null) return null;
+    return new WorkloadLoop({
+      deviceId,
+      engine,
+      exposedBinds: exposedBinds(config),
+      gate: this.gate,
+      held: () => this.desired.held,
+      statuses: this.statuses,
+      blockers: this.#blockers,
+      clock,
+      log,
+      backoff: { random, retryMinMs: bounds.workloadRetryMinMs, retryMaxMs: bounds.workloadRetryMaxMs },
+      resyncMs: bounds.workloadResyncMs,
+      kept: new KeptWorkloadsFile(fileSystem, paths.keptWorkloads, log),
+      unusedImages: podman?.unusedImages ?? UNUSED_IMAGES_KEPT,
+      provenMs: bounds.containerProvenMs,
+      onProgress: () => this.progress.record("workloads"),
+    });
+  }
+
+  #heartbeatLoop(): HeartbeatLoop {
+    const { bus, config, facts, ports } = this.#options;
+    const { bounds, deviceId, paths, root } = config;
+    return new HeartbeatLoop({
+      deviceId,
+      facts,
+      bus,
+      bind: () => bus.bucket(BUCKETS.deviceHeartbeat),
+      clock: ports.clock,
+      log: ports.log,
+      intervalMs: bounds.heartbeatIntervalMs,
+      random: ports.random,
+      vitals: async () => {
+        this.#blockers.set("disk", await diskProblem(ports.fileSystem, paths));
+        return await gatherVitals({
+          root,
+          paths,
+          clockSkewMs: await this.#clockSkew.readMs(),
+          restarts: ports.restarts,
+          credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs),
+          loginInClear: bus.loginInClear,
+        });
+      },
+      deferred: () => this.upgrades.deferred,
+      blocked: () => this.#blocked(),
+      publishInfo: () => this.publishInfo(),
+      onProgress: () => this.progress.record("heartbeat"),
+    });
+  }
+}

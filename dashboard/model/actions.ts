@@ -1,0 +1,248 @@
+/**
+ * The buttons. Each stands for a `fleetctl` command line, so a button cannot check, preview or record anything
+ * differently from the command.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
+
+export interface CommandLine {
+  /** Without the program's name. */
+  readonly argv: readonly string[];
+  readonly stdin: string;
+  /** Given for a dry run, so that it need not read a large fleet again. */
+  readonly devices?: Device[] | undefined;
+}
+
+/** Runs `fleetctl` with the viewer's login. `text` is everything that it printed. */
+export type RunCommand = (command: CommandLine) => Promise<{ readonly ok: boolean; readonly text: string }>;
+
+export interface ActionField {
+  /** An option without its dashes, or `operand`, or `stdin`. */
+  readonly name: string;
+  readonly label: string;
+  readonly hint?: string;
+  readonly required?: true;
+  /** Whether each comma-separated value becomes an argument of its own. */
+  readonly repeats?: true;
+  /** For values that the command would misread rather than reject. */
+  readonly format?: { readonly pattern: RegExp; readonly expected: string };
+}
+
+export interface Action<R = never> {
+  readonly command: string;
+  readonly label: string;
+  /** Precedes the resource in the question. Default the label. */
+  readonly verb?: string;
+  readonly effect: string;
+  /** Always passed. */
+  readonly options?: readonly string[];
+  readonly fields?: readonly ActionField[];
+  /** For a command that has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
+  readonly noDryRun?: true;
+  readonly destructive?: true;
+  /** Default always. */
+  readonly applies?: (resource: R, nowMs: number) => boolean;
+}
+
+function deletion(kind: ResourceKind, effect: string): Action<unknown> {
+  return { command: `delete ${KINDS[kind].singular}`, label: "Delete", effect, destructive: true };
+}
+
+const isInService = ({ spec }: Device) => spec.retired === undefined;
+
+export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf[K]>[] } = {
+  AgentRelease: [
+    {
+      command: "release pause",
+      label: "Pause",
+      effect: "No more upgrades start. Running ones finish.",
+      applies: ({ spec }) => !spec.paused,
+    },
+    {
+      command: "release resume",
+      label: "Resume",
+      effect: "Waiting devices start to upgrade again.",
+      applies: ({ spec }) => spec.paused,
+    },
+    {
+      command: "release proceed",
+      label: "Proceed",
+      verb: "Proceed with",
+      effect: "The release continues despite its current hold. New failures hold it again.",
+      destructive: true,
+      applies: ({ status }) => status?.rollout?.hold !== undefined,
+    },
+    {
+      command: "release retry",
+      label: "Retry",
+      effect: "Devices on which it failed try again.",
+      applies: ({ status }) => Boolean(status?.failed || status?.rolledBack || status?.rollout?.hold),
+    },
+    deletion("AgentRelease", "Its devices move to the next release by priority, if there is one."),
+  ],
+  FleetDeployment: [deletion("FleetDeployment", "Devices remove its containers.")],
+  TaskRun: [deletion("TaskRun", "No more devices start it. Its record stays in the history.")],
+  TaskSchedule: [
+    {
+      command: "schedule run-now",
+      label: "Run now",
+      verb: "Run",
+      effect: "One extra run upgrades these devices and may reboot them.",
+    },
+    {
+      command: "schedule suspend",
+      label: "Suspend",
+      effect: "Every tick is skipped until you resume it. An active run continues.",
+      noDryRun: true,
+      applies: ({ spec }) => !spec.suspend,
+    },
+    {
+      command: "schedule resume",
+      label: "Resume",
+      effect: "It runs again from its next tick.",
+      noDryRun: true,
+      applies: ({ spec }) => spec.suspend === true,
+    },
+    deletion("TaskSchedule", "It starts no more runs."),
+  ],
+  Device: [
+    {
+      command: "device confirm",
+      label: "Confirm",
+      effect: "You declare that only one machine uses this id now, so it gets upgrades again.",
+      noDryRun: true,
+      applies: ({ status }) => status?.sharedIdSince !== undefined,
+    },
+    {
+      command: "label device",
+      label: "Label",
+      effect: "Labels decide which releases, deployments and runs target it. Labels that you leave out stay.",
+      options: ["--overwrite"],
+      fields: [{
+        name: "operand",
+        label: "Labels",
+        hint: "Separated by commas. site=lab sets a label, and site- removes it.",
+        required: true,
+        repeats: true,
+        // Any other word would name a second device.
+        format: { pattern: /=|-$/, expected: "LABEL=VALUE or LABEL-" },
+      }],
+    },
+    {
+      command: "device hold",
+      label: "Hold",
+      effect: "It gets no agent upgrades, tasks or container changes. An upgrade that has started finishes.",
+      fields: [{ name: "reason", label: "Reason", required: true }, {
+        name: "until",
+        label: "Until",
+        hint: "4h, 3d or 2027-01-31. Default 24h.",
+      }],
+      noDryRun: true,
+      applies: isInService,
+    },
+    {
+      command: "device unhold",
+      label: "End hold",
+      verb: "End the hold on",
+      effect: "It catches up with its release and its deployments.",
+      noDryRun: true,
+      applies: ({ spec }, nowMs) => Date.parse(spec.hold?.until ?? "") > nowMs,
+    },
+    {
+      command: "device replace",
+      label: "Replace",
+      effect: "The successor gets its groups and labels, and this device is retired.",
+      fields: [{ name: "operand", label: "Successor", required: true }],
+      applies: isInService,
+    },
+    {
+      command: "device retire",
+      label: "Retire",
+      effect: "Nothing targets it any more, and it removes its containers.",
+      fields: [{ name: "reason", label: "Reason" }],
+      destructive: true,
+      applies: isInService,
+    },
+    {
+      command: "device reinstate",
+      label: "Reinstate",
+      effect: "It rejoins its groups.",
+      applies: (device) => !isInService(device),
+    },
+    deletion("Device", "Its groups and labels are lost."),
+  ],
+};
+
+export const START_RUN: Action = {
+  command: "task run",
+  label: "Start a run",
+  effect: "It upgrades all packages on these devices, canaries first, and may reboot them. It cannot be undone.",
+  fields: [
+    { name: "operand", label: "Name", required: true },
+    { name: "group", label: "Groups", hint: "Separated by commas.", required: true, repeats: true },
+    { name: "selector", label: "Labels", hint: "Such as site=lab. Default every device in the groups.", repeats: true },
+    { name: "deadline", label: "Deadline", hint: "From 60s to 7d. Default 6h." },
+  ],
+};
+
+export const APPLY: Action = {
+  command: "apply",
+  label: "Apply a manifest",
+  effect: "It creates or changes the resources in the manifest.",
+  fields: [{ name: "stdin", label: "Manifest", hint: "YAML or JSON.", required: true }],
+};
+
+export function actionPath({ command }: Action, name?: string): string {
+  return `/actions/${command.replace(" ", "-")}${name === undefined ? "" : `/${encodeURIComponent(name)}`}`;
+}
+
+export function actionsFor<K extends ResourceKind>(kind: K, resource: ResourceOf[K], nowMs: number): Action[] {
+  return ACTIONS[kind].filter(({ applies }) => applies?.(resource, nowMs) ?? true);
+}
+
+function valuesOf({ name, repeats }: ActionField, form: URLSearchParams): string[] {
+  const typed = form.get(name) ?? "";
+  return (repeats ? typed.split(",") : [typed]).map((value) => value.trim()).filter(Boolean);
+}
+
+/** Everything else is for the command to check. */
+export function formProblem({ fields = [] }: Action, form: URLSearchParams): string | undefined {
+  for (const field of fields) {
+    const { format, label, required } = field;
+    const values = valuesOf(field, form);
+    if (required && values.length === 0) return `${label}: must not be blank`;
+    const bad = format && values.find((value) => !format.pattern.test(value));
+    if (bad) return `${label}: ${JSON.stringify(bad)} must be ${format.expected}`;
+  }
+  return undefined;
+}
+
+/** Whatever was typed stays a value: it can never become an option. */
+export function commandLine(
+  action: Action,
+  name: string | undefined,
+  form: URLSearchParams,
+  flags: readonly string[] = [],
+): CommandLine {
+  const options = [...action.options ?? [], ...flags];
+  const operands = name === undefined ? [] : [name];
+  for (const field of action.fields ?? []) {
+    const values = valuesOf(field, form);
+    if (field.name === "stdin") options.push("-f", "-");
+    else if (field.name === "operand") operands.push(...values);
+    else options.push(...values.map((value) => `--${field.name}=${value}`));
+  }
+  const rest = operands.some((operand) => operand.startsWith("-"))
+    ? [...options, "--", ...operands]
+    : [...operands, ...options];
+  return { argv: [...action.command.split(" "), ...rest], stdin: form.get("stdin") ?? "" };
+}
+
+export function shellText(argv: readonly string[]): ShellCommand {
+  return shellWords(["fleetctl", ...argv]);
+}

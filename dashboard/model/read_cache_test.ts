@@ -1,0 +1,38 @@
+import { assertEquals } from "@std/assert";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import {
+  DASHBOARD_READ_FRESH_MS,
+  DASHBOARD_READ_KEPT_MS,
+  DASHBOARD_READ_REST_FACTOR,
+  DASHBOARD_READ_WAIT_MS,
+  ReadCache,
+} from "./read_cache.ts";
+
+Deno.test("viewers share a slow read, do not wait for it, and let it rest", async () => {
+  const clock = new FakeClock();
+  const cache = new ReadCache(clock);
+  let reads = 0;
+  const get = async () => (await cache.get("key", () => (reads++, clock.sleep(1_000).then(() => "found")))).value;
+  const first = get();
+  await clock.advance(DASHBOARD_READ_WAIT_MS);
+  assertEquals([await first, await get()], [undefined, undefined]);
+  await clock.advance(1_000 - DASHBOARD_READ_WAIT_MS);
+  await clock.advance(1_000 * DASHBOARD_READ_REST_FACTOR - 1);
+  assertEquals([await get(), reads], ["found", 1]);
+  await clock.advance(1);
+  assertEquals([await clock.advanceUntil(get(), 1_000), reads], ["found", 2]);
+});
+
+Deno.test("a failed read keeps the last value, until nobody asks for it", async () => {
+  const clock = new FakeClock();
+  const cache = new ReadCache(clock);
+  await cache.get("key", async () => 1);
+  await clock.advance(DASHBOARD_READ_FRESH_MS);
+  const read = await cache.get<number>("key", () => Promise.reject(new Error("gone")));
+  assertEquals(read, { value: 1, ageMs: DASHBOARD_READ_FRESH_MS, problem: "gone" });
+  for (const [ms, isKept] of [[DASHBOARD_READ_KEPT_MS, true], [1, false]] as const) {
+    await clock.advance(ms);
+    cache.dropUnused();
+    assertEquals(cache.has("key"), isKept);
+  }
+});

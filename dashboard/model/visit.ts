@@ -1,0 +1,141 @@
+/**
+ * One request for a page: what it may read, and the caveats that it collects on the way.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
+import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
+import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
+import type { ResourceRow } from "../../fleet/kind.ts";
+import { KINDS } from "../../fleet/kinds/registry.ts";
+import type { Finding } from "../../fleet/status/finding.ts";
+import {
+  readControlPlaneState,
+  readDeploymentTally,
+  readOverdueWork,
+  readRunTally,
+} from "../../fleet/status/read_view.ts";
+import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
+import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
+import { reportedRuns } from "../../fleet/status/task_findings.ts";
+import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
+
+/** `isComplete` is false if something that may hide a finding has not been read. */
+export type Report = StatusReport & { readonly isComplete: boolean };
+
+export class Visit {
+  readonly live: LiveFleet;
+  readonly url: URL;
+  /** Whether the page has buttons, or only commands to copy. */
+  readonly canAct: boolean;
+  readonly nowMs: number;
+  readonly notes = new Set<string>();
+  /** The age of the oldest read on the page, if that is worth mentioning. */
+  lagMs = 0;
+  #report: Promise<Report> | undefined;
+
+  constructor(live: LiveFleet, url: URL, canAct: boolean) {
+    this.live = live;
+    this.url = url;
+    this.canAct = canAct;
+    this.nowMs = live.fleet.nowMs();
+  }
+
+  /** Undefined if it is missing or blank. */
+  query(name: string): string | undefined {
+    return this.url.searchParams.get(name)?.trim() || undefined;
+  }
+
+  /** Undefined while the first read is running. See `ReadCache`. */
+  async read<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
+    const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet));
+    const why = problem ?? (value && "problem" in value ? value.problem : undefined);
+    // An outage has its own banner.
+    if (why !== undefined && this.live.oldSinceMs === undefined) {
+      this.notes.add(`Part of this page is missing or old: ${why}`);
+    }
+    if (ageMs > DASHBOARD_OLD_AFTER_MS) this.lagMs = Math.max(this.lagMs, ageMs);
+    return value;
+  }
+
+  async history<T>(key: string, load: (fleet: FleetAccess) => Promise<History<T>>): Promise<readonly T[] | undefined> {
+    const history = await this.read(key, load);
+    if (history?.unreadable.length) {
+      this.notes.add(`Unreadable history records are left out, such as ${history.unreadable[0]}`);
+    }
+    return history?.found;
+  }
+
+  /** Newest first. */
+  endedRuns(): Promise<readonly TaskHistoryRecord[] | undefined> {
+    return this.history("runs", (fleet) => fleet.taskHistory());
+  }
+
+  /** Those of one release name, or of all. */
+  rollouts(name?: string): Promise<readonly RolloutHistoryRecord[] | undefined> {
+    return this.history(`rollouts ${name ?? ""}`, (fleet) => fleet.rollouts(name));
+  }
+
+  /** Adds the latest heartbeats to one page of devices. */
+  async deviceRows(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
+    const names = devices.map(({ metadata }) => metadata.name);
+    const times = await this.read(`seen ${names}`, async (fleet) => {
+      // A longer list would be answered by reading the whole fleet's heartbeats.
+      const batches = Map.groupBy(names, (_, index) => Math.floor(index / HEARTBEATS_ONE_BY_ONE_MAX));
+      const listings = await Promise.all(batches.values().map((batch) => fleet.heartbeatTimes(batch)));
+      return { found: new Map(listings.flatMap(({ found }) => [...found])), problem: listings[0]?.problem };
+    });
+    if (times === undefined || this.live.oldSinceMs !== undefined) return devices;
+    const loaded = await KINDS.Device.loadRows?.(devices, { ...this.live.fleet, heartbeatTimes: async () => times });
+    for (const note of loaded?.notes ?? []) this.notes.add(note);
+    return loaded?.rows ?? devices;
+  }
+
+  /** Puts the tally of a run or deployment into the view. Returns whether it is there. */
+  async tally(resource: TaskRun | FleetDeployment): Promise<boolean> {
+    const { view } = this.live;
+    const { uid } = resource.kind === "TaskRun" ? resource.metadata : resourceIdentity(resource.metadata);
+    return await this.#check(
+      uid,
+      (fleet) =>
+        resource.kind === "TaskRun" ? readRunTally(view, fleet, resource) : readDeploymentTally(view, fleet, uid),
+    );
+  }
+
+  /** What `fleetctl status` would print. */
+  report(): Promise<Report> {
+    return this.#report ??= this.#readReport();
+  }
+
+  async #readReport(): Promise<Report> {
+    const { isLoaded, reads, view } = this.live;
+    if (!reads.has("overdue")) view.overdue = [];
+    if (!reads.has("control plane")) view.controlPlane = {};
+    const [usage, ...checks] = await Promise.all([
+      this.read("buckets", (fleet) => fleet.bucketUsage()),
+      this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
+      this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
+      ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view, this.nowMs)].map((resource) =>
+        this.tally(resource)
+      ),
+    ]);
+    view.buckets = usage?.found ?? new Map();
+    // While cut off, judge as of the last contact. Otherwise every passing deadline would blame the operator.
+    const report = statusReport(view, this.live.oldSinceMs ?? this.nowMs);
+    const findings = isLoaded ? report.findings : report.findings.filter(needsNoDevices);
+    return { ...report, findings, isComplete: usage !== undefined && checks.every(Boolean) };
+  }
+
+  async #check(key: string, fill: (fleet: FleetAccess) => Promise<string | undefined>): Promise<boolean> {
+    return this.live.isLoaded && await this.read(key, async (fleet) => ({ problem: await fill(fleet) })) !== undefined;
+  }
+}
+
+/** Shares of half a fleet would raise false alarms. */
+function needsNoDevices({ code, subject }: Finding): boolean {
+  return code === "OperatorDown" || /^(?:task|deployment|schedule|bucket)\//.test(subject);
+}

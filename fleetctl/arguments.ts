@@ -1,0 +1,190 @@
+/**
+ * Arguments and options that several commands share. An invalid value ends parsing with a usage error.
+ *
+ * @module
+ */
+import { Argument, type Command, InvalidArgumentError, Option } from "commander";
+import { isFleetError } from "../contracts/errors.ts";
+import { labels } from "../contracts/formats.ts";
+import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
+import { kebab } from "../fleet/display/format.ts";
+import type { Labels } from "../fleet/kind.ts";
+import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";
+import { shell } from "../lib/shell_command.ts";
+import { nearestName } from "./manifest/nearest_name.ts";
+import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./render/output.ts";
+
+/** Largest value of `fleetctl --timeout`, in s: an hour. */
+const COMMAND_TIMEOUT_MAX_S = 3_600;
+
+export interface Target<K extends ResourceKind = ResourceKind> {
+  readonly kind: K;
+  readonly names: readonly string[];
+}
+
+export interface OutputOptions {
+  readonly output: OutputFormat;
+}
+
+export interface ListOptions extends OutputOptions {
+  readonly selector: Labels;
+}
+
+export interface TableOptions extends ListOptions {
+  readonly showLabels?: boolean;
+  /** Default true. */
+  readonly headers?: boolean;
+}
+
+/** The options of {@link addDevicesCommand}. */
+export interface DevicesOptions extends ListOptions {
+  readonly name: string;
+  readonly phase: string;
+}
+
+export function outputOption(formats: readonly OutputFormat[] = OUTPUT_FORMATS): Option {
+  return new Option("-o, --output <format>", "output format").choices(formats).default("table").argParser((text) => {
+    const format = withoutEquals(text);
+    if (formats.includes(JSONPATH) && jsonPrinter(format) || formats.some((known) => known === format)) return format;
+    throw new InvalidArgumentError(`Allowed choices are ${formats.join(", ")}.`);
+  });
+}
+
+/** kubectl accepts `-o=json`, whose `=` Commander leaves in the value. */
+function withoutEquals(text: string): string {
+  return text.replace(/^=/, "");
+}
+
+export function selectorOption(): Option {
+  return new Option("-l, --selector <label=value>", "filter by label; repeatable, and all must match")
+    .default({}, "no filter").argParser(parseSelector);
+}
+
+export function kindArgument(): Argument {
+  return new Argument("<kind>", `${kindsText("plural")}; KIND/NAME also works`);
+}
+
+/** Adds `devices NAME --phase PHASE`, which lists the devices behind one of a resource's counts. */
+export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: readonly string[]): Command {
+  const { singular } = KINDS[kind];
+  const phase = new Option("--phase <phase>", "which devices").choices(phases).default("targets")
+    .argParser((value) => parsePhase(value, phases));
+  return parent.command("devices").description(`list a ${singular}'s devices and their progress`)
+    .argument("<name>", `${singular} name`, (name) => checkedName(parent, kind, name))
+    .addOption(phase)
+    .addOption(selectorOption()).addOption(outputOption());
+}
+
+/** The parser of a repeatable option. */
+export function collect(value: string, previous: readonly string[] = []): string[] {
+  return [...previous, value];
+}
+
+export function parseTimeout(command: Command, value: string): number {
+  const seconds = Number(value);
+  if (/^\d+$/.test(value) && seconds >= 1 && seconds <= COMMAND_TIMEOUT_MAX_S) return seconds;
+  const expected = `Expected whole seconds from 1 to ${COMMAND_TIMEOUT_MAX_S}.`;
+  command.error(`option '--timeout <seconds>' argument '${value}' is invalid. ${expected}`);
+}
+
+const UNITS_S: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };
+
+/** Parses `90m`, `1h30m`, `2d` or plain seconds; null for anything else. */
+export function parseSpanSeconds(text: string): number | null {
+  if (!/^(?:\d{1,9}|(?:\d{1,9}[smhd])+)$/.test(text)) return null;
+  const parts = [...text.matchAll(/(\d+)(\D?)/g)];
+  return parts.reduce((sum, [, digits, unit = ""]) => sum + Number(digits) * (UNITS_S[unit] ?? 1), 0);
+}
+
+function parsePhase(value: string, phases: readonly string[]): string {
+  // A status spells the same counts in camelCase.
+  if (phases.includes(kebab(value))) return kebab(value);
+  throw new InvalidArgumentError(`Expected one of ${phases.join(", ")}${suggestion(value, phases) || "."}`);
+}
+
+function parseSelector(text: string, previous: Labels): Labels {
+  const selector = new Map(Object.entries(previous));
+  for (const pair of withoutEquals(text).split(",")) {
+    const [, label, value = ""] = /^([^=!]+)==?(.*)$/.exec(pair) ?? [];
+    if (label === undefined) throw new InvalidArgumentError("Expected label=value; only equality is supported.");
+    if ((selector.get(label) ?? value) !== value) throw new InvalidArgumentError(`Label ${label} has two values.`);
+    selector.set(label, value);
+  }
+  try {
+    return labels(Object.fromEntries(selector), "--selector");
+  } catch (error) {
+    throw isFleetError(error, "E_DECODE") ? new InvalidArgumentError(error.message) : error;
+  }
+}
+
+/** Parses `KIND [NAME...]` or `KIND/NAME...`. */
+export function targetOf(command: Command, first: string, rest: readonly string[]): Target {
+  const kind = kindOf(command, first);
+  const names = !first.includes("/") ? rest : [first, ...rest].map((text) => {
+    if (!text.includes("/")) command.error(`${JSON.stringify(text)} must be KIND/NAME, like the first argument`);
+    if (kindOf(command, text) !== kind) command.error("all names must be of one kind");
+    return text.slice(text.indexOf("/") + 1);
+  });
+  return { kind, names: names.map((name) => checkedName(command, kind, name)) };
+}
+
+/** Like {@link targetOf}, but requires a name. */
+export function namedTargetOf(command: Command, first: string, rest: readonly string[]): Target {
+  const target = targetOf(command, first, rest);
+  const { singular, plural } = KINDS[target.kind];
+  if (target.names.length === 0) {
+    command.error(`missing ${singular} name; '${shell`fleetctl get ${plural}`}' lists them`);
+  }
+  return target;
+}
+
+export interface Selection {
+  readonly selector: Labels;
+  readonly all?: boolean;
+}
+
+/** Like {@link targetOf}, for a command that must not take a forgotten name to mean everything. */
+export function selectedTargetOf(command: Command, first: string, rest: readonly string[], flags: Selection): Target {
+  const target = targetOf(command, first, rest);
+  const isSelecting = flags.all === true || Object.keys(flags.selector).length > 0;
+  if (isSelecting === target.names.length > 0) command.error("give either names, or --selector or --all");
+  return target;
+}
+
+/** kubectl prints kinds with their API group: `device.fleet.nationtech.io`. */
+export function withoutApiGroup(text: string): string {
+  return text.replace(`.${API_VERSION.split("/")[0]}`, "");
+}
+
+export function findKind(word: string): ResourceKind | undefined {
+  return RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(withoutApiGroup(word.toLowerCase())));
+}
+
+export function kindOf(command: Command, text: string): ResourceKind {
+  const [word = ""] = text.split("/");
+  const kind = findKind(word);
+  if (kind !== undefined) return kind;
+  const hint = suggestion(word, RESOURCE_KINDS.flatMap(namesOfKind));
+  command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
+}
+
+/** A name that no resource could have is a usage error rather than "not found". */
+export function checkedName(command: Command, kind: ResourceKind, name: string): string {
+  return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)));
+}
+
+/** Turns a decoder's error into a usage error. */
+export function checked<T>(command: Command, decode: () => T, reword = (message: string) => message): T {
+  try {
+    return decode();
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    command.error(reword(error.message));
+  }
+}
+
+/** `; did you mean X?`, or nothing if no name is close. */
+export function suggestion(given: string, known: readonly string[]): string {
+  const nearest = nearestName(given, known);
+  return nearest === undefined ? "" : `; did you mean ${nearest}?`;
+}

@@ -1,0 +1,98 @@
+/**
+ * `--dry-run`, `--yes`, and the questions asked before running devices are changed.
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { counted, partialList } from "../../fleet/display/format.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
+import { type Terminal, withProgress } from "../render/terminal.ts";
+import type { OutputOptions, Target } from "../arguments.ts";
+import type { CommandContext } from "../runner.ts";
+import { fleetImpact, type FleetState, ofKind } from "./impact.ts";
+import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
+
+export interface ChangeOptions {
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export function addChangeOptions(command: Command): Command {
+  return command
+    .option("--dry-run", "show the effect on devices, but change nothing")
+    .option("--yes", "do not ask for confirmation");
+}
+
+export function readFleet(
+  kinds: readonly ResourceKind[],
+  { fleet, terminal }: CommandContext,
+  onSkipped?: (change: MalformedChange) => void,
+): Promise<FleetState> {
+  return withProgress(terminal, "reading the fleet", async () => {
+    const lists = [];
+    for (const kind of kinds) lists.push(await fleet.store.list(kind, onSkipped));
+    return lists.flat();
+  });
+}
+
+/**
+ * Prints a change's effect for a dry run. Otherwise asks for confirmation if it affects running devices, but only on a
+ * terminal, so that scripts keep working.
+ *
+ * @param change Returns a named resource as it would be afterwards, or null if it would be gone
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
+ */
+export async function reviewChange<K extends ResourceKind>(
+  verb: string,
+  { kind, names, dryRun, yes }: Target<K> & ChangeOptions,
+  change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
+  context: CommandContext,
+): Promise<void> {
+  const { terminal } = context;
+  if (!dryRun && (yes || !terminal.canAsk)) return;
+  const before = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
+  const named = new Set(names);
+  const changed = ofKind(before, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
+  const after = [...before.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
+  const impact = fleetImpact(before, after, [], context.fleet.nowMs());
+  const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
+  const action = `${verb} ${partialList(shown, named.size)}`;
+  if (dryRun) return await terminal.out(`${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n`);
+  if (impact.newAttempts === 0 && impact.workloadsChanged === 0) return;
+  if (await terminal.confirm(`${action}? This would ${impactText(impact)}.`) === false) {
+    throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
+  }
+}
+
+/**
+ * Previews new tasks and asks whether to start them, unless they would simply upgrade a single device.
+ *
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines; `E_USAGE` if there is no terminal to ask on
+ */
+export async function confirmTasks(
+  tasks: readonly TaskImpact[],
+  { output, yes }: ChangeOptions & OutputOptions,
+  terminal: Terminal,
+): Promise<void> {
+  for (const task of output === "table" ? tasks : []) {
+    await terminal.out(`${qualifiedName("TaskRun", task.task)}\n${renderTaskPreview(task, terminal.paint)}`);
+  }
+  const viable = tasks.filter((task) => earlyFailure(task) === undefined);
+  const devices = new Set(viable.flatMap((task) => task.devices)).size;
+  if (yes || (devices <= 1 && viable.length === tasks.length)) return;
+  // A task that looks bound to fail may still work, because the operator may take groups from another source.
+  const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";
+  const question = devices === 0
+    ? `The task is expected to fail with ${failure}. Start it anyway?`
+    : `Upgrade and reboot ${counted(devices, "device")}?`;
+  const answer = await terminal.confirm(question);
+  if (answer === true) return;
+  if (answer === false) throw new FleetError("Nothing was started", { code: "E_NOT_CONFIRMED" });
+  const task = devices === 0 ? "this task" : `a task on ${counted(devices, "device")}`;
+  throw new FleetError(`Cannot start ${task} without confirmation: use a terminal, or pass --yes`, { code: "E_USAGE" });
+}

@@ -1,0 +1,72 @@
+/**
+ * Decides what applying a document does to the stored resource.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import { FleetError } from "../../contracts/errors.ts";
+import type { ResourceKind, StoredMetadata } from "../../contracts/resource.ts";
+import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
+import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
+
+/** What applying a document did, or would do. `apply -o json` prints it. */
+export interface ApplyResult {
+  readonly kind: ResourceKind;
+  readonly name: string;
+  readonly action: "created" | "configured" | "unchanged";
+  readonly changes: readonly FieldChange[];
+  readonly warnings: readonly string[];
+}
+
+/** @throws {FleetError} `E_CONFLICT` if the document is out of date, or changes an immutable spec */
+export function planApply<K extends ResourceKind>(
+  input: ManifestInput & { readonly kind: K },
+  stored: MaybeReadable<K> | null,
+): { readonly wanted: ResourceInput<K>; readonly result: ApplyResult } {
+  const { annotations, name } = input;
+  const kind: K = input.kind;
+  const { spec: decodeSpec, forcedLabels, commandFields, immutable, applyWarnings } = KINDS[kind];
+  // A document of a deleted resource creates it again, which is how a backup is restored.
+  const outdated = stored === null ? undefined : whyOutdated(input, stored.metadata);
+  if (outdated !== undefined) throw conflictError("apply", kind, name, outdated);
+  const labels = { ...(input.labels ?? stored?.metadata.labels), ...forcedLabels?.(name) };
+  const isMending = stored !== null && isUnreadable(stored);
+  // A pause or a hold outlives the correction of another field. One that is itself at fault cannot.
+  const kept = Object.entries(commandFields?.(stored?.spec as ResourceOf[K]["spec"] | undefined) ?? {})
+    .filter(([field]) => !(field in input.spec))
+    .filter(([field, value]) => !isMending || accepts<unknown>(decodeSpec, { ...input.spec, [field]: value }));
+  const spec = { ...input.spec, ...Object.fromEntries(kept) } as ResourceOf[K]["spec"];
+  const specChanges = fieldChanges(stored?.spec ?? {}, spec, "spec");
+  if (stored !== null && immutable !== undefined && specChanges.length > 0) {
+    throw conflictError("apply", kind, name, immutable);
+  }
+  const annotated = stored?.metadata.annotations ?? {};
+  const changes = [
+    ...fieldChanges(stored?.metadata.labels ?? {}, labels, "metadata.labels"),
+    ...fieldChanges(annotated, { ...annotated, ...annotations }, "metadata.annotations"),
+    ...specChanges,
+  ];
+  const action = stored === null ? "created" : changes.length === 0 && !isMending ? "unchanged" : "configured";
+  const warnings = applyWarnings?.(spec, stored === null || isUnreadable(stored) ? undefined : stored.spec) ?? [];
+  const wanted = { name, labels, ...(annotations && { annotations }), spec };
+  return { wanted, result: { kind, name, action, changes, warnings } };
+}
+
+function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }: StoredMetadata): string | undefined {
+  if (input.uid !== undefined && input.uid !== uid) {
+    return "it was deleted and recreated after the document was exported";
+  }
+  if (input.generation !== undefined) {
+    if (input.generation === generation) return undefined;
+    return `the document was exported at generation ${input.generation}, but the resource is now at ${generation}`;
+  }
+  if (input.resourceVersion === undefined || input.resourceVersion === resourceVersion) return undefined;
+  return "it has changed since the document was exported";
+}
+
+export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {
+  return new FleetError(`Cannot ${verb} ${qualifiedName(kind, name)}: ${why}`, { code: "E_CONFLICT" });
+}

@@ -1,0 +1,160 @@
+/**
+ * The dry run of `apply`: which fields would change, and how many devices that would affect.
+ *
+ * @module
+ */
+import { bounded } from "../../contracts/formats.ts";
+import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
+import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
+import { type FieldChange, fieldChangeText } from "../../fleet/display/field_changes.ts";
+import { counted, joined } from "../../fleet/display/format.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { printable } from "../../lib/printable.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { indentedLines } from "../render/description.ts";
+import type { Paint } from "../render/terminal.ts";
+import {
+  type DeploymentImpact,
+  type DeviceImpact,
+  type FleetImpact,
+  fleetImpact,
+  type FleetState,
+  GROUPS_FROM,
+  ofKind,
+  type ReleaseImpact,
+} from "./impact.ts";
+import { type ApplyResult, planApply } from "./plan.ts";
+import { newBinaries, refuseRebuiltVersions } from "./rebuilt_version.ts";
+import {
+  earlyFailure,
+  previewRun,
+  previewSchedule,
+  renderTaskPreview,
+  type ScheduleImpact,
+  type TaskImpact,
+} from "./task_preview.ts";
+
+/** Maximum length of one changed field that a dry run shows, in characters: an artifact with its URL and digest. */
+export const FIELD_CHANGE_MAX_CHARS = 400;
+
+export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
+
+/** The store would fill these in. A prediction uses only the name and labels. */
+export const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
+
+/** @throws {FleetError} `E_CONFLICT` wherever a real `apply` would */
+export function previewApply(inputs: readonly ManifestInput[], before: FleetState, nowMs = Date.now()) {
+  const releases = ofKind(before, "AgentRelease");
+  refuseRebuiltVersions(newBinaries(inputs, releases), releases, ofKind(before, "Device"));
+  const resources = new Map(before.map((resource) => [qualifiedName(resource.kind, resource.metadata.name), resource]));
+  const results = inputs.map((input) => {
+    const key = qualifiedName(input.kind, input.name);
+    const stored = resources.get(key) ?? null;
+    const { wanted: { name, labels, spec }, result } = planApply(input, stored);
+    const metadata = { ...(stored?.metadata ?? PLACEHOLDER_METADATA), name, labels };
+    // The compiler cannot see that kind and spec belong together.
+    resources.set(key, { ...stored, apiVersion: API_VERSION, kind: input.kind, metadata, spec } as FleetState[number]);
+    return result;
+  });
+  const after = [...resources.values()];
+  const tasks = inputs.flatMap((input, index): TaskImpact[] => {
+    if (input.kind !== "TaskRun" || results[index]?.action !== "created") return [];
+    return [{ task: input.name, ...previewRun(input.spec, ofKind(after, "Device"), nowMs) }];
+  });
+  const schedules = inputs.flatMap(({ kind, name }) => {
+    const applied = resources.get(qualifiedName(kind, name));
+    return applied?.kind === "TaskSchedule" ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
+  });
+  return { results, impact: fleetImpact(before, after, inputs, nowMs), tasks, schedules };
+}
+
+export function renderPreview(
+  results: readonly ApplyResult[],
+  impact: FleetImpact,
+  paint: Paint,
+  tasks: readonly TaskImpact[] = [],
+  schedules: readonly ScheduleImpact[] = [],
+): string {
+  const effects = new Map<string, string>();
+  const add = (kind: ResourceKind, name: string, text: string) => effects.set(qualifiedName(kind, name), text);
+  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one, paint)));
+  for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentedLines(deploymentLines(one)));
+  for (const one of impact.devices) add("Device", one.device, indentedLines(deviceLines(one)));
+  for (const one of tasks) add("TaskRun", one.task, renderTaskPreview(one, paint));
+  for (const one of schedules) add("TaskSchedule", one.schedule, renderTaskPreview(one, paint));
+  const parts = results.map(({ kind, name, action, changes }) => {
+    const resource = qualifiedName(kind, name);
+    const diff = indentedLines(changes.map((change) => changeLine(change, paint)));
+    return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}`;
+  });
+  const viable = tasks.filter((task) => earlyFailure(task) === undefined);
+  const total = impactText(impact, new Set(viable.flatMap(({ devices }) => devices)).size);
+  return `${parts.join("")}nothing was changed; applying this would ${total}${
+    schedules.length > 0 ? " now" : ""
+  } ${GROUPS_CAVEAT}\n`;
+}
+
+/** Completes the sentence "This would …". */
+export function impactText(
+  { downgrades = 0, newAttempts, workloadsChanged }: Pick<FleetImpact, "newAttempts" | "workloadsChanged"> & {
+    readonly downgrades?: number;
+  },
+  systemUpgrades = 0,
+): string {
+  const on = (count: number, effect: string) => count > 0 ? `${effect} on ${counted(count, "device")}` : undefined;
+  const effects = [
+    on(downgrades, "downgrade the agent"),
+    on(newAttempts, "start an upgrade"),
+    on(workloadsChanged, "change containers"),
+    on(systemUpgrades, "upgrade the operating system"),
+  ];
+  return joined(effects, " and ") ?? "start no upgrades and change no containers";
+}
+
+function changeLine(change: FieldChange, paint: Paint): string {
+  const tone = change.from === undefined ? "good" : change.to === undefined ? "bad" : "busy";
+  return paint(bounded(printable(fieldChangeText(change)), FIELD_CHANGE_MAX_CHARS), tone);
+}
+
+function canariesLine({ canaries, canariesOnline, rollout }: ReleaseImpact, paint: Paint): string {
+  if (rollout?.hold !== undefined) return paint(`HELD: ${printable(rollout.hold.message)}`, "bad");
+  if (rollout?.openedAt !== undefined) return paint("NO CANARIES: this rollout is already open to every target", "bad");
+  if (rollout !== undefined) return `canaries: ${rollout.canariesPassed} of ${rollout.canaries} have passed`;
+  if (canaries === 0) return paint("NO CANARIES: no target is labeled canary=true, so all may upgrade at once", "bad");
+  if (canariesOnline === 0) return paint("NO CANARY IS ONLINE: the release would be held until one is", "bad");
+  const chosen = Math.min(canariesOnline, ROLLOUT_CANARIES_MAX);
+  return paint(
+    `canaries: ${chosen} of ${canaries} would go first, and the other targets once they have passed`,
+    "good",
+  );
+}
+
+function* releaseLines(impact: ReleaseImpact, paint: Paint): Iterable<string> {
+  const { targets, wouldUpgrade, others, gained, lost, tied } = impact;
+  const reasons = Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`);
+  const rest = reasons.length === 0 ? "" : `; would not: ${reasons.join(", ")}`;
+  yield `targets ${counted(targets, "device")}: ${wouldUpgrade} would upgrade${rest}`;
+  if (wouldUpgrade > 0) yield canariesLine(impact, paint);
+  if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
+  if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
+  if (tied > 0) yield `${counted(tied, "device")} would also match a release of the same priority, and install neither`;
+}
+
+function* deploymentLines(impact: DeploymentImpact): Iterable<string> {
+  const { agentTooOld, changed, gained, lost, podmanDisabled, targets } = impact;
+  yield `targets ${counted(targets, "device")}: ${gained} would get it, ${changed} would change containers`;
+  if (podmanDisabled > 0) {
+    yield `${podmanDisabled} of them cannot run it: podman.enabled is not true in the agent's configuration`;
+  }
+  if (agentTooOld > 0) {
+    yield `${agentTooOld} of them cannot run it: their agent is too old for limits, healthCheck and secrets`;
+  }
+  if (lost > 0) yield `${counted(lost, "device")} would leave this deployment and remove its containers`;
+}
+
+function* deviceLines({ before, after, deployments: { changed, gained, lost } }: DeviceImpact): Iterable<string> {
+  yield before === after ? `release: ${after}` : `release: ${before} -> ${after}`;
+  const marked = (sign: string, names: readonly string[]) => names.map((name) => sign + name);
+  const names = [...marked("+", gained), ...marked("~", changed), ...marked("-", lost)];
+  if (names.length > 0) yield `deployments: ${bounded(names.join(" "), FIELD_CHANGE_MAX_CHARS)}`;
+}

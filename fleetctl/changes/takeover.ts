@@ -1,0 +1,126 @@
+/**
+ * Predicts what operators do when they take over a whole set of resources, after an import or a restore. The store is
+ * no guide to the present then, so the resources are compared with what the devices themselves report.
+ *
+ * @module
+ */
+import { sameContainers } from "../../contracts/container_content.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { API_VERSION } from "../../contracts/resource.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { DeviceReport } from "../../fleet/fleet_access.ts";
+import { isOnHold } from "../../fleet/devices/holds.ts";
+import { byName } from "../commands/listing.ts";
+import { continuedRollout, type FleetState, obstacle, ofKind, type Outlook, outlookIn } from "./impact.ts";
+import { PLACEHOLDER_METADATA } from "./preview.ts";
+
+export interface Takeover {
+  /** What operators have been working towards. Whatever follows from it anyway is not an effect. */
+  readonly before: FleetState;
+  readonly after: FleetState;
+  /** Deployments that the store has seen deleted. The containers of one that is merely missing stay. */
+  readonly deleted: ReadonlySet<string>;
+  readonly reports: ReadonlyMap<string, DeviceReport>;
+  readonly nowMs: number;
+}
+
+/** One thing that happens on one device. */
+export interface Effect {
+  readonly verb: "downgrade" | "upgrade" | "remove" | "replace" | "start";
+  /** Completes the verb. */
+  readonly object: string;
+}
+
+export interface DeviceEffects {
+  readonly device: Device;
+  /** It reports, but has no resource. The operator gives it one without groups. */
+  readonly isUnlisted: boolean;
+  /** The effects wait for the end of its hold. */
+  readonly isOnHold: boolean;
+  readonly effects: readonly Effect[];
+}
+
+/** The devices of the fleet afterwards, with the status that the operator is about to give them. */
+export function takeoverEffects({ after, before, deleted, nowMs, reports }: Takeover): DeviceEffects[] {
+  // Holds are ignored, since they only put an effect off.
+  const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
+  const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
+  const formerUids = new Set(ofKind(before, "FleetDeployment").map(({ metadata }) => resourceIdentity(metadata).uid));
+  const known = new Set([...deleted, ...byName(ofKind(after, "FleetDeployment")).keys()]);
+  return Array.from(new Set([...listed.keys(), ...reports.keys()]), (id) => {
+    const [report, earlier] = [reports.get(id), former.get(id)];
+    const device = asReported(listed.get(id) ?? newDevice(id), report);
+    const was = earlier && outlookBefore(asReported(earlier, report));
+    const will = outlookAfter(device);
+    const running = new Map<string, Running>();
+    for (const { name, ...identity } of report?.deployments ?? []) {
+      if (was === undefined || !formerUids.has(identity.uid)) running.set(name, identity);
+    }
+    for (const [name, { metadata, spec }] of was?.deployments ?? []) {
+      running.set(name, { ...resourceIdentity(metadata), spec });
+    }
+    const containers = [...containerEffects(running, will, known)]
+      .filter(([, name]) => obstacle({ device, will }, name) === null)
+      .map(([verb, name]) => ({ verb, object: `the containers of deployment/${name}` }));
+    const effects = [...agentEffect(device, was, will), ...containers];
+    return { device, isUnlisted: !listed.has(id), isOnHold: isOnHold(device, nowMs), effects };
+  });
+}
+
+function newDevice(name: string): Device {
+  return { apiVersion: API_VERSION, kind: "Device", metadata: { ...PLACEHOLDER_METADATA, name }, spec: { groups: [] } };
+}
+
+/** A status from a file or a backup is as old as that, but it alone remembers which releases have failed. */
+function asReported(device: Device, report: DeviceReport | undefined): Device {
+  if (report === undefined) return device;
+  const { upgrade, ...status } = device.status ??
+    { liveness: "Unknown", livenessSince: "", quarantined: false, failedIdentities: [] };
+  // The upgrade on record may have ended long ago, or been followed by others.
+  const hasFailed = upgrade?.phase === "failed";
+  return { ...device, status: { ...status, ...(hasFailed && { upgrade }), ...report.status } };
+}
+
+function agentEffect({ status }: Device, was: Outlook | undefined, { desired, upgradeTo }: Outlook): Effect[] {
+  const from = status?.agentVersion;
+  if (desired.kind !== "release" || from === undefined) return [];
+  if (upgradeTo === undefined || upgradeTo === was?.upgradeTo) return [];
+  const held = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
+  const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${held})`;
+  return [{ verb: isEarlier(upgradeTo, from) ? "downgrade" : "upgrade", object }];
+}
+
+const BY_NUMBERS = new Intl.Collator("en", { numeric: true });
+
+/** A prerelease comes before its release. */
+function isEarlier(version: string, than: string): boolean {
+  const parts = (text: string) => /^([^-+]*)(?:-([^+]*))?/.exec(text)?.slice(1) ?? [];
+  const [[core = "", prerelease], [otherCore = "", otherPrerelease]] = [parts(version), parts(than)];
+  if (core !== otherCore) return BY_NUMBERS.compare(core, otherCore) < 0;
+  if (prerelease === undefined) return false;
+  return otherPrerelease === undefined || BY_NUMBERS.compare(prerelease, otherPrerelease) < 0;
+}
+
+/** A device reports no spec, so without one another generation counts as other containers. */
+interface Running {
+  readonly uid: string;
+  readonly generation?: number | undefined;
+  readonly spec?: FleetDeployment["spec"];
+}
+
+function* containerEffects(
+  running: ReadonlyMap<string, Running>,
+  { deployments }: Outlook,
+  known: ReadonlySet<string>,
+): Iterable<readonly [Effect["verb"], string]> {
+  for (const [name, { metadata, spec }] of deployments) {
+    const [now, { generation, uid }] = [running.get(name), resourceIdentity(metadata)];
+    if (now === undefined) yield ["start", name];
+    else if (now.uid !== uid) yield ["replace", name];
+    else if (now.spec ? !sameContainers(now.spec.podmanV0, spec.podmanV0) : now.generation !== generation) {
+      yield ["replace", name];
+    }
+  }
+  for (const name of running.keys()) if (!deployments.has(name) && known.has(name)) yield ["remove", name];
+}

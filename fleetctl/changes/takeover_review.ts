@@ -1,0 +1,163 @@
+/**
+ * Shows what `import` and `nats resume` would do to devices, and asks on a terminal.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { counted, partialList } from "../../fleet/display/format.ts";
+import type { FleetAccess, Listing } from "../../fleet/fleet_access.ts";
+import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
+import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
+import { printable } from "../../lib/printable.ts";
+import { indentedLines } from "../render/description.ts";
+import { note, withProgress } from "../render/terminal.ts";
+import type { CommandContext } from "../runner.ts";
+import type { ChangeOptions } from "./confirm.ts";
+import { type FleetState, ofKind } from "./impact.ts";
+import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
+import { earlyFailure, previewRun } from "./task_preview.ts";
+
+export interface Handover extends Pick<Takeover, "before" | "after" | "deleted"> {
+  /** Set after a restore, which has also brought back old reports. */
+  readonly restoredAt?: string | undefined;
+}
+
+/**
+ * Writes the preview to standard error. Without a terminal it never stops the command, so that scripts keep working.
+ *
+ * @param action Such as "Import"
+ * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
+ */
+export async function reviewTakeover(
+  action: string,
+  { dryRun, yes }: ChangeOptions,
+  terminal: CommandContext["terminal"],
+  preview: () => Promise<TakeoverPreview>,
+): Promise<void> {
+  let question = `${action} without a preview?`;
+  try {
+    const { lines, total } = await withProgress(terminal, "reading what the devices run", preview);
+    if (lines.length === 0 && !dryRun) return;
+    await terminal.err(`This would ${total} ${GROUPS_CAVEAT}\n${indentedLines(lines.map(printable))}`);
+    question = `${action}?`;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    await note(terminal, `warning: the effect on devices is unknown: ${errorText(error)}`);
+  }
+  if (!dryRun && !yes && await terminal.confirm(question) === false) {
+    throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
+  }
+}
+
+/** The names whose deletion the store still remembers. */
+export async function deletedDeployments(store: FleetAccess["store"], signal: AbortSignal): Promise<Set<string>> {
+  const names = new Set<string>();
+  for await (const event of store.watch("FleetDeployment", signal)) {
+    if (event.kind === "current") break;
+    if (event.kind === "delete") names.add(event.name);
+  }
+  return names;
+}
+
+interface TakeoverPreview {
+  /** Completes "This would …". */
+  readonly total: string;
+  /** Empty if there is nothing to confirm. */
+  readonly lines: readonly string[];
+}
+
+/** How many devices a line names. */
+const NAMED_MAX = 5;
+const VERBS = ["downgrade", "remove", "replace", "upgrade", "start"];
+
+function named(ids: readonly string[]): string {
+  return `${counted(ids.length, "device")} (${partialList(ids.toSorted().slice(0, NAMED_MAX), ids.length)})`;
+}
+
+function required<T>({ found, problem }: Listing<T>): T {
+  if (problem !== undefined) throw new FleetError(problem, { code: "E_STATE" });
+  return found;
+}
+
+export async function previewTakeover(fleet: FleetAccess, handover: Handover): Promise<TakeoverPreview> {
+  const { restoredAt } = handover;
+  const nowMs = fleet.nowMs();
+  const reports = required(await fleet.deviceReports());
+  const devices = takeoverEffects({ ...handover, reports, nowMs });
+  const affected = devices.filter(({ effects }) => effects.length > 0);
+  const runs = await startingRuns(fleet, handover, devices.map(({ device }) => device));
+  const idOf = ({ device }: DeviceEffects) => device.metadata.name;
+  const lines = [
+    ...effectLines(affected),
+    ...runs.map(({ label, targets }) => `${label}: upgrade and reboot ${named(targets)}`),
+  ];
+  const remark = (some: readonly DeviceEffects[], text: string) => {
+    if (some.length > 0) lines.push(`${text}: ${named(some.map(idOf))}`);
+  };
+  remark(affected.filter(({ isUnlisted }) => isUnlisted), "not among the resources, and so in no group");
+  remark(affected.filter(({ isOnHold }) => isOnHold), "on hold, and changed only when the hold ends");
+  if (restoredAt === undefined) {
+    const { found: heard } = await fleet.heartbeatTimes(affected.map(idOf));
+    const offline = affected.filter((one) => nowMs - (heard.get(idOf(one)) ?? 0) > STALE_AFTER_MS);
+    remark(offline, "offline, and changed on return");
+  } else {
+    const unheard = devices.filter((one) =>
+      (reports.get(idOf(one))?.receivedAtMs ?? Infinity) < Date.parse(restoredAt)
+    );
+    remark(unheard, "not heard since the restore, and may have moved on from what the backup shows");
+  }
+  const count = (...verbs: string[]) =>
+    affected.filter(({ effects }) => effects.some(({ verb }) => verbs.includes(verb))).length;
+  const impact = { newAttempts: count("upgrade"), workloadsChanged: count("remove", "replace", "start") };
+  const systemUpgrades = new Set(runs.flatMap(({ targets }) => targets)).size;
+  return { lines, total: impactText({ ...impact, downgrades: count("downgrade") }, systemUpgrades) };
+}
+
+/** One line for each effect, the most harmful first. */
+function effectLines(affected: readonly DeviceEffects[]): string[] {
+  const all = affected.flatMap(({ device, effects }) => effects.map((effect) => ({ ...effect, device })))
+    .sort((a, b) => VERBS.indexOf(a.verb) - VERBS.indexOf(b.verb));
+  return Array.from(
+    Map.groupBy(all, ({ object, verb }) => `${verb} ${object}`),
+    ([text, some]) => `${text} on ${named(some.map(({ device }) => device.metadata.name))}`,
+  );
+}
+
+/** The tasks that would go on, and those that schedules would create at once. */
+async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: Handover, devices: readonly Device[]) {
+  const nowMs = fleet.nowMs();
+  const runs: { label: string; targets: readonly string[] }[] = [];
+  const targetsOf = (spec: TaskRun["spec"]) => {
+    const preview = previewRun(spec, devices, nowMs);
+    return earlyFailure(preview) === undefined ? preview.devices : [];
+  };
+  for (const run of openRuns(after, before, nowMs)) {
+    const { found, plan, problem } = await fleet.task(run.metadata.uid);
+    // The backup is older than its plan, so the operator fails it.
+    if (plan === null && problem === undefined && run.status?.phase === "Running") continue;
+    const planned = plan && [...plan.canaries, ...plan.others];
+    // A device that has answered does not run it again.
+    const targets = planned?.filter((id) => found.get(id)?.status.kind !== "value") ?? targetsOf(run.spec);
+    runs.push({ label: `${plan === null ? "start" : "continue"} task/${run.metadata.name}`, targets });
+  }
+  const areRestored = restoredAt !== undefined && fleet.store.namespace === undefined;
+  const history = { ...fleet.pastTicks, ...(areRestored && { restoredAt: () => Promise.resolve(restoredAt) }) };
+  for (const schedule of ofKind(after, "TaskSchedule")) {
+    const { create, status: { claim } } = await readAndPlan(schedule, fleet.store, history, () => nowMs);
+    if (create === undefined) continue;
+    const label = `start the run of schedule/${schedule.metadata.name} that was due at ${claim?.dueAt}`;
+    runs.push({ label, targets: targetsOf(schedule.spec.template) });
+  }
+  return runs.filter(({ targets }) => targets.length > 0);
+}
+
+function openRuns(after: FleetState, before: FleetState, nowMs: number): TaskRun[] {
+  const underWay = new Set(ofKind(before, "TaskRun").map(({ metadata }) => metadata.uid));
+  return ofKind(after, "TaskRun").filter((run) =>
+    !underWay.has(run.metadata.uid) && !isTerminalRun(run.status?.phase ?? "Planning") && runDeadlineMs(run) > nowMs
+  );
+}

@@ -1,0 +1,173 @@
+/**
+ * Predicts which devices a new task would upgrade, using the operator's own rules.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import { ORPHAN_SETTLE_MS } from "../../contracts/limits.ts";
+import { labelsMatch } from "../../contracts/placement.ts";
+import { APT_FULL_UPGRADE_V1 } from "../../contracts/system_upgrade.ts";
+import type { TaskRunSpec } from "../../contracts/task_run.ts";
+import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { type CellValue, type Field, toned } from "../../fleet/display/blocks.ts";
+import { age, counted, partialList } from "../../fleet/display/format.ts";
+import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
+import { Ticks, tickText } from "../../fleet/schedules/ticks.ts";
+import { missingCanaries, TargetCollector } from "../../fleet/tasks/targets.ts";
+import { indentedLines, renderFields } from "../render/description.ts";
+import type { Paint } from "../render/terminal.ts";
+import { GROUPS_FROM } from "./impact.ts";
+
+/** Numbers of devices, unless noted. `task run -o json` prints it. */
+interface RunPreview {
+  readonly targets: number;
+  readonly canaries: number;
+  /** Targets without a recent heartbeat. */
+  readonly offline: number;
+  /** The canaries among them, if there are any. */
+  readonly offlineCanaries?: readonly string[];
+  /** Targets that have not reported their capabilities. The operator waits briefly, then leaves them out. */
+  readonly unknown: number;
+  /** Devices that match but cannot run a system upgrade. They are not targets. */
+  readonly incapable: number;
+  readonly incapableCanaries: number;
+  /** The part of `incapable` that is on hold. */
+  readonly onHold: number;
+  /** Devices that have the labels but are not in an allowed group. They are not targets. */
+  readonly unauthorized: number;
+  readonly deadlineSeconds: number;
+  /** The targets' ids, canaries first. */
+  readonly devices: readonly string[];
+  readonly groupsFrom: typeof GROUPS_FROM;
+}
+
+export interface TaskImpact extends RunPreview {
+  readonly task: string;
+}
+
+/** When a schedule would fire, and what a run would do if it started now. */
+export interface ScheduleImpact extends RunPreview {
+  readonly schedule: string;
+  readonly suspended: boolean;
+  readonly nextTicks: readonly string[];
+}
+
+export function previewSchedule(
+  { metadata, spec }: TaskSchedule,
+  devices: Iterable<Device>,
+  nowMs: number,
+): ScheduleImpact {
+  const nextTicks = new Ticks(spec.schedule).nextThree(nowMs);
+  return {
+    schedule: metadata.name,
+    suspended: spec.suspend ?? false,
+    nextTicks,
+    ...previewRun(spec.template, devices, nowMs),
+  };
+}
+
+export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs = Date.now()): RunPreview {
+  const collector = new TargetCollector(spec);
+  const online = new Set<string>();
+  const unknown = new Set<string>();
+  let unauthorized = 0;
+  for (const device of devices) {
+    const { metadata: { labels = {}, name: id }, status } = device;
+    const groups = grantedGroups(device);
+    if (spec.targetSelector.matchExpressions !== undefined || !labelsMatch(spec.targetSelector, labels)) continue;
+    if (!spec.allowedGroups.some((group) => groups.includes(group))) unauthorized++;
+    if (status?.liveness === "Online") online.add(id);
+    if (status?.capabilities === undefined) unknown.add(id);
+    // It may yet report the capability, so count it as a target.
+    const capabilities = status?.capabilities ?? [APT_FULL_UPGRADE_V1];
+    collector.add({
+      id,
+      groups,
+      labels,
+      capabilities,
+      hasSharedId: status?.sharedIdSince !== undefined,
+      isOnHold: isOnHold(device, nowMs),
+    });
+  }
+  const { canaries, leftOut, others } = collector.targets();
+  const targets = [...canaries, ...others];
+  const offlineCanaries = canaries.filter((id) => !online.has(id));
+  return {
+    targets: targets.length,
+    canaries: canaries.length,
+    offline: targets.filter((id) => !online.has(id)).length,
+    ...offlineCanaries.length > 0 && { offlineCanaries },
+    unknown: targets.filter((id) => unknown.has(id)).length,
+    incapable: leftOut.length,
+    incapableCanaries: missingCanaries({ canaries, leftOut, others }).length,
+    onHold: leftOut.filter(({ reason }) => reason === "OnHold").length,
+    unauthorized,
+    deadlineSeconds: spec.deadlineSeconds,
+    devices: targets,
+    groupsFrom: GROUPS_FROM,
+  };
+}
+
+/** The reason for which the task would fail before upgrading any device. */
+export function earlyFailure(preview: RunPreview): "NoTargets" | "CanaryIncapable" | undefined {
+  const { incapableCanaries, targets, unknown } = preview;
+  if (targets > 0 && incapableCanaries === 0) return undefined;
+  // The operator leaves out the targets whose updater stays silent, and then looks for any target first.
+  return targets === unknown ? "NoTargets" : "CanaryIncapable";
+}
+
+/** How many targets a preview lists by name. */
+const NAMED_MAX = 10;
+
+export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: Paint): string {
+  const { devices, incapable, incapableCanaries, offline, onHold, targets, unauthorized, unknown } = preview;
+  const failure = earlyFailure(preview);
+  const names = partialList(devices.slice(0, NAMED_MAX), targets);
+  const late = `${counted(offline, "target")}, which must reconnect and finish before the deadline`;
+  const silent = `${counted(unknown, "target")}, left out unless the updater reports within ${age(ORPHAN_SETTLE_MS)}`;
+  // Zeros are shown too: whoever confirms should not have to guess what was checked.
+  const fields: Field[] = [
+    ["Fires", "nextTicks" in preview ? ticksCell(preview) : undefined],
+    ["Targets", targets === 0 ? toned("none", "bad") : `${counted(targets, "device")} (${names})`],
+    ["Canaries", failure === undefined ? canariesCell(preview) : undefined],
+    ["Offline", offline === 0 ? "none" : toned(late, "busy")],
+    ["Waits for", failure === undefined ? toned(offlineCanariesText(preview), "bad") : undefined],
+    ["Unknown", unknown === 0 ? undefined : toned(silent, "busy")],
+    ["Left out", `${incapable - onHold} unable to run system upgrades, ${unauthorized} not in an allowed group`],
+    ["On hold", onHold === 0 ? undefined : toned(`${counted(onHold, "device")}, also left out`, "busy")],
+    ["Groups", `from ${GROUPS_FROM}; an operator with another groups.source may pick other targets`],
+    ["Deadline", `${age(preview.deadlineSeconds * 1_000)} after creation, for all targets`],
+  ];
+  const or = failure === "NoTargets" ? ", or with CanaryIncapable if an updater reports in time" : "";
+  const why = targets === 0 ? "" : `${or}: ${counted(incapableCanaries, "device")} with canary=true cannot upgrade`;
+  const outcome = failure !== undefined ? [paint(`The task would fail with ${failure}${why}.`, "bad")] : [
+    ...unknown === targets ? [paint("The task fails with NoTargets unless an updater reports in time.", "busy")] : [],
+    "Devices upgrade all packages, keep edited config files, and reboot if anything changed or a reboot is pending.",
+    "nextTicks" in preview
+      ? "These are the targets today. Each run chooses its own when it starts."
+      : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
+  ];
+  return renderFields(fields, paint, "  ") + indentedLines(outcome);
+}
+
+export function offlineCanariesText({ offlineCanaries: names }: RunPreview): string | undefined {
+  if (names === undefined) return undefined;
+  const which = names.length === 1 ? "the offline canary" : "the offline canaries";
+  return `${which} ${
+    partialList(names.slice(0, NAMED_MAX), names.length)
+  }, which must succeed before the other devices start`;
+}
+
+function ticksCell({ nextTicks, suspended }: ScheduleImpact): CellValue {
+  const ticks = `${nextTicks.map(tickText).join(", ")}, ... (UTC)`;
+  return suspended ? toned(`not while suspended; otherwise ${ticks}`, "busy") : ticks;
+}
+
+function canariesCell({ canaries, targets }: RunPreview): CellValue {
+  if (canaries === 0) {
+    const all = targets === 1 ? "it upgrades and reboots" : `all ${targets} upgrade and reboot`;
+    return toned(`NONE: no target is labeled canary=true, so ${all} at once`, "bad");
+  }
+  if (canaries === targets) return `${canaries}; all targets are canaries and start together`;
+  return toned(`${canaries} first, then the remaining ${targets - canaries} at once if every canary succeeds`, "good");
+}

@@ -1,0 +1,110 @@
+/**
+ * Writes resources by compare-and-set, surviving concurrent status updates and lost replies.
+ *
+ * @module
+ */
+import { isFleetError } from "../../contracts/errors.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import {
+  CONFLICT_RETRIES_MAX,
+  type ResourceOf,
+  type ResourceStore,
+  type SpecMembers,
+} from "../../fleet/resource_store.ts";
+import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
+import type { ManifestInput } from "../manifest/decode_manifest.ts";
+import { type ApplyResult, conflictError, planApply } from "./plan.ts";
+
+/** Returns `unknown` if the write got no reply. The caller then reads again to see whether it happened. */
+export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknown"> {
+  try {
+    return await write();
+  } catch (error) {
+    if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME") || isFleetError(error, "E_STORE_UNKNOWN_OUTCOME")) {
+      return "unknown";
+    }
+    throw error;
+  }
+}
+
+/**
+ * Calls `update` with the freshly read resource for as long as it returns `retry`.
+ *
+ * @throws {FleetError} `E_CONFLICT` if other writers win every time
+ */
+export function retryOnConflict<K extends ResourceKind, T>(
+  verb: string,
+  store: ResourceStore,
+  kind: K,
+  name: string,
+  update: (stored: ResourceOf[K] | null) => Promise<T | "retry">,
+): Promise<T> {
+  return untilWritten(verb, kind, name, async () => await update(await store.get(kind, name)));
+}
+
+/** Like {@link retryOnConflict}, for a write that replaces the whole spec, and so needs no readable one. */
+export function retryOverwrite<K extends ResourceKind, T>(
+  verb: string,
+  store: ResourceStore,
+  kind: K,
+  name: string,
+  update: (stored: MaybeReadable<K> | null) => Promise<T | "retry">,
+): Promise<T> {
+  return untilWritten(verb, kind, name, async () => await update(await getOrSalvage(store, kind, name)));
+}
+
+async function untilWritten<T>(
+  verb: string,
+  kind: ResourceKind,
+  name: string,
+  write: () => Promise<T | "retry">,
+): Promise<T> {
+  for (let attempt = 0; attempt <= CONFLICT_RETRIES_MAX; attempt++) {
+    const result = await write();
+    if (result !== "retry") return result;
+  }
+  throw conflictError(verb, kind, name, `another writer changed it first, ${CONFLICT_RETRIES_MAX + 1} times in a row`);
+}
+
+/**
+ * Sets fields of a spec. Returns null if the resource does not exist.
+ *
+ * @param fields Must return null once there is nothing to change, because it is called again after an unanswered write
+ */
+export function changeFields<K extends ResourceKind>(
+  verb: string,
+  store: ResourceStore,
+  kind: K,
+  name: string,
+  fields: (stored: ResourceOf[K]) => SpecMembers<K> | null,
+): Promise<{ readonly resource: ResourceOf[K]; readonly changed: boolean } | null> {
+  let maybeWritten = false;
+  return retryOnConflict(verb, store, kind, name, async (stored) => {
+    if (stored === null) return null;
+    const members = fields(stored);
+    if (members === null) return { resource: stored, changed: maybeWritten };
+    const written = await writeOnce(() => store.changeSpec(kind, name, members, stored.metadata.resourceVersion));
+    if (written === "unknown") maybeWritten = true;
+    else if (written.ok) return { resource: written.resource, changed: true };
+    return "retry";
+  });
+}
+
+/** @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict} */
+export function applyInput(store: ResourceStore, input: ManifestInput): Promise<ApplyResult> {
+  const { kind, name } = input;
+  const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
+  let maybeWritten: ApplyResult | undefined;
+  return retryOverwrite("apply", store, kind, name, async (stored) => {
+    // Our own unanswered write may be what made the document out of date.
+    if (maybeWritten && planApply(unconditional, stored).result.action === "unchanged") return maybeWritten;
+    const { wanted, result } = planApply(input, stored);
+    if (result.action === "unchanged") return result;
+    const written = await writeOnce(() =>
+      stored === null ? store.create(kind, wanted) : store.replace(kind, wanted, stored.metadata.resourceVersion)
+    );
+    if (written === "unknown") maybeWritten = result;
+    else if (written.ok) return result;
+    return "retry";
+  });
+}

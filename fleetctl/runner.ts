@@ -1,0 +1,150 @@
+/**
+ * Runs a command: connects if it needs the fleet, ends it on an interrupt, and keeps its exit code.
+ *
+ * @module
+ */
+import { basename } from "node:path";
+import { defined } from "../contracts/defined.ts";
+import { bounded } from "../contracts/formats.ts";
+import type { ChangeAuthor } from "../contracts/history.ts";
+import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
+import { storeName } from "../fleet/access/active_store.ts";
+import type { FleetAccess } from "../fleet/fleet_access.ts";
+import { qualifiedName } from "../fleet/kinds/registry.ts";
+import { recordingStore } from "../fleet/releases/history.ts";
+import type { OnMalformed } from "../fleet/resource_store.ts";
+import { onAbort } from "../lib/async.ts";
+import type { BusCore } from "../lib/bus/bus_core.ts";
+import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
+import { printable } from "../lib/printable.ts";
+import { openBus } from "./connection/open_fleet.ts";
+import {
+  type ConnectionFlags,
+  type ConnectionSettings,
+  type Environment,
+  secretFileOf,
+} from "./connection/settings.ts";
+import { EXIT, type ExitCode } from "./errors.ts";
+import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
+import { note, type Terminal, withProgress } from "./render/terminal.ts";
+
+/** Everything outside the process that `fleetctl` touches. */
+export interface FleetctlWorld {
+  readonly terminal: Terminal;
+  /** The output of `--version`. */
+  readonly version: string;
+  /** Expands a folder to its manifests. Without it, every name is a file. */
+  listInputs?(name: string): Promise<readonly string[]>;
+  /** Reads a file, or standard input for `-`. */
+  readInput(file: string, maxBytes?: number): Promise<Uint8Array>;
+  resolveConnection(flags: ConnectionFlags): Promise<ConnectionSettings>;
+  openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess>;
+  readonly environment: Environment;
+  /** Aborts on SIGINT, SIGTERM and SIGHUP. */
+  readonly signal: AbortSignal;
+}
+
+export interface CommandContext {
+  readonly fleet: FleetAccess;
+  readonly terminal: Terminal;
+  /** The resources that lists have skipped so far, by qualified name, each with its problem. */
+  readonly malformed?: ReadonlyMap<string, string>;
+}
+
+type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
+
+export class CommandRunner {
+  readonly world: FleetctlWorld;
+  readonly #flags: () => ConnectionFlags;
+  exitCode: ExitCode = EXIT.ok;
+  /** The running command and its manifests, for the history. */
+  command = "fleetctl";
+  /** Kept so that an error can name the servers and the login. */
+  settings: ConnectionSettings | undefined;
+
+  constructor(world: FleetctlWorld, flags: () => ConnectionFlags) {
+    this.world = world;
+    this.#flags = flags;
+  }
+
+  /** A runner with the same connection options, in a changed world. */
+  with(changes: Partial<FleetctlWorld>): CommandRunner {
+    return new CommandRunner({ ...this.world, ...changes }, this.#flags);
+  }
+
+  /** Runs a command that does not need NATS. */
+  async standalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
+    this.exitCode = await this.interruptible(() => command(options, this.world, this.world.signal));
+  }
+
+  connected<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+    return this.#withFleet((context) => this.interruptible(() => command(options, context, this.world.signal)));
+  }
+
+  /** Like {@link connected}, for a command that treats an interrupt as its normal end. */
+  untilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+    return this.#withFleet((context) => command(options, context, this.world.signal));
+  }
+
+  /** Runs a command on the server itself, whose buckets may not exist. */
+  onServer(command: (core: BusCore) => Promise<void>): Promise<void> {
+    return this.interruptible(async () => {
+      this.settings = await this.world.resolveConnection(this.#flags());
+      const bus = await openBus(this.settings);
+      try {
+        if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
+        await command(bus.core);
+      } finally {
+        await bus.close();
+      }
+    });
+  }
+
+  /** On an interrupt, abandons the work and throws the signal's reason. */
+  async interruptible<T>(work: () => Promise<T>): Promise<T> {
+    const { signal } = this.world;
+    signal.throwIfAborted();
+    const interrupt = Promise.withResolvers<never>();
+    using _ = onAbort(signal, () => interrupt.reject(signal.reason));
+    return await Promise.race([interrupt.promise, work()]);
+  }
+
+  #author({ auth }: ConnectionSettings): ChangeAuthor {
+    const { environment } = this.world;
+    const line = (text = "") => bounded(printable(text.trim()), SHORT_TEXT_MAX_CHARS);
+    return defined({
+      name: line(environment("FLEETCTL_AUTHOR")) || line(environment("USER")) || undefined,
+      login: line(auth.kind === "password" ? auth.user : basename(secretFileOf(auth) ?? "")) || undefined,
+      command: line(this.command),
+    });
+  }
+
+  async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
+    const { terminal, signal } = this.world;
+    const settings = this.settings = await this.interruptible(() => this.world.resolveConnection(this.#flags()));
+    const malformed = new Map<string, string>();
+    const onMalformed: OnMalformed = (kind, name, problem) => malformed.set(qualifiedName(kind, name), problem);
+    const connect = () => this.interruptible(() => this.world.openFleet(settings, onMalformed));
+    const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
+    try {
+      if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
+      const { activeStore = fleet.store } = fleet;
+      if (fleet.isStoreUnused) {
+        const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store)}`;
+        await note(terminal, `warning: ${problem}; --namespace selects the store`);
+      }
+      const warn = (name: string, problem: string) =>
+        note(terminal, `warning: the history of release/${name} will not name you as the author: ${problem}`);
+      const store = recordingStore(fleet, this.#author(settings), warn);
+      this.exitCode = await command({ fleet: { ...fleet, store }, malformed, terminal });
+    } finally {
+      for (const [name, problem] of [...malformed].slice(0, FLEETCTL_PROBLEMS_MAX)) {
+        await note(terminal, `warning: skipping unreadable ${name}: ${problem}`);
+      }
+      const more = malformed.size - FLEETCTL_PROBLEMS_MAX;
+      if (more > 0) await note(terminal, `warning: and ${more} more`);
+      // After an interrupt, do not wait for a server that may be unresponsive. Exiting closes the connection.
+      if (!signal.aborted) await fleet.close();
+    }
+  }
+}

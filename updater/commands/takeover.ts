@@ -1,0 +1,62 @@
+/**
+ * The updater's part in a package's takeover, which `deploy/debian/takeover.sh` directs (docs/decisions/0034).
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { pause } from "../../lib/async.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { printable } from "../../lib/printable.ts";
+import { EXIT_CODES } from "../../lib/program.ts";
+import { resolveAccounts } from "../accounts.ts";
+import { isActive, JournalStore } from "../agent_upgrade/journal.ts";
+import { EXIT_ACTIVE } from "./idle.ts";
+import type { UpdaterConfig } from "../config.ts";
+import { LedgerStore } from "../system_upgrade/ledger.ts";
+
+/** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */
+const TRIAL_POLL_MS = 500;
+/** Maximum size of the note on a failed takeover, in bytes. The script writes one line of under 500. */
+export const PACKAGE_PROBLEM_MAX_BYTES = 1_024;
+
+/** `fleet-updater check`: whether this build could take over. Writes nothing, prints one line, returns the exit code. */
+export async function checkCommand(
+  paths: ManagedPaths,
+  fs: FileSystem,
+  config: UpdaterConfig,
+  print: (text: string) => void,
+): Promise<number> {
+  try {
+    await resolveAccounts(config);
+    await LedgerStore.read(fs, paths);
+    if (isActive(await JournalStore.read(fs, paths))) {
+      print("busy: the updater that began the agent upgrade must finish it");
+      return EXIT_ACTIVE;
+    }
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    print(printable(errorText(error)));
+    return EXIT_CODES.configuration;
+  }
+  print("ok: the configuration, journal and ledger are readable");
+  return EXIT_CODES.ok;
+}
+
+/** Resolves when the file that marks this updater's trial is gone, or the signal aborts. */
+export async function trialEnded(marker: string, fs: FileSystem, clock: Clock, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted && await fs.stat(marker).catch(() => null) !== null) await pause(clock, TRIAL_POLL_MS, signal);
+}
+
+/** Why the installed package has not taken over in this boot. */
+export async function readPackageProblem(paths: ManagedPaths, fs: FileSystem): Promise<string | undefined> {
+  try {
+    const bytes = await fs.readFile(`${paths.runDirectory}/package-problem`, PACKAGE_PROBLEM_MAX_BYTES);
+    return bytes === null ? undefined : bounded(printable(new TextDecoder().decode(bytes).trim())) || undefined;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return bounded(errorText(error));
+  }
+}
