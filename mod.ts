@@ -37,6 +37,21 @@ export * from "./lib/public/digest.ts";
 export * from "./lib/public/durable.ts";
 export * from "./lib/public/journal.ts";
 export * from "./lib/public/systemd.ts";
-export * from "./lib/deadline.ts";
-export * from "./lib/log.ts";
+export {
+  backoffMs,
+  type BackoffOptions,
+  type Clock,
+  type DeadlineOptions,
+  systemClock,
+  withDeadline,
+} from "./lib/deadline.ts";
+export {
+  createLogger,
+  LOG_LEVELS,
+  type LogFields,
+  type Logger,
+  type LoggerOptions,
+  type LogLevel,
+  silentLogger,
+} from "./lib/log.ts";
 export * from "./lib/unix_exchange.ts";

@@ -3,7 +3,17 @@
  *
  * @module
  */
-export * from "../durable/file_system.ts";
+export {
+  type EntryInfo,
+  type EntryKind,
+  errnoError,
+  errnoOf,
+  type FileSystem,
+  fileSystemError,
+  type LinkedFileSystem,
+  tooLargeError,
+  type WritableFile,
+} from "../durable/file_system.ts";
 export { makeDirectoryDurably } from "../durable/fsync.ts";
 export * from "../durable/os_file_system.ts";
 export * from "../durable/process_lock.ts";

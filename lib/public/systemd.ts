@@ -4,4 +4,13 @@
  * @module
  */
 export { decodeNotification, encodeNotification, type Notification } from "../systemd/notification.ts";
-export * from "../systemd/notify.ts";
+export {
+  createNotifier,
+  listenNotifications,
+  type Notifier,
+  notifierFromEnvironment,
+  type NotifierOptions,
+  type NotifyReceiver,
+  type NotifyReceiverOptions,
+  silentNotifier,
+} from "../systemd/notify.ts";
