@@ -102,7 +102,7 @@ export async function runFleetctl(argv: readonly string[], world: FleetctlWorld)
 }
 
 async function parseAndRun(root: Command, argv: readonly string[], runner: CommandRunner): Promise<ExitCode> {
-  const { terminal, terminal: { width }, version } = runner.world;
+  const { terminal, terminal: { width } } = runner.world;
   // Commander writes synchronously, and only just before it exits.
   let output = "";
   // Subcommands inherit these settings when they are created.
@@ -114,8 +114,21 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     getOutHasColors: () => false,
     getErrHasColors: () => false,
   });
+  addCommands(root, runner);
+  try {
+    await root.parseAsync(argv, { from: "user" });
+    return runner.exitCode;
+  } catch (error) {
+    if (!(error instanceof CommanderError)) throw error;
+    await (error.exitCode === 0 ? terminal.out(output) : terminal.err(output));
+    return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
+  }
+}
+
+/** Builds the command tree. The command reference is generated from it too. */
+export function addCommands(root: Command, runner: CommandRunner): void {
   root.description(DESCRIPTION)
-    .version(version, "--version", "show fleetctl's version")
+    .version(runner.world.version, "--version", "show fleetctl's version")
     .helpOption("-h, --help", "show help")
     .configureHelp({ subcommandTerm: (command) => command.name() })
     .showHelpAfterError("Run with --help for usage and examples")
@@ -127,14 +140,6 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     for (const add of commands) add(root, runner);
   }
   root.helpCommand("help [command]", "show a command's options and examples");
-  try {
-    await root.parseAsync(argv, { from: "user" });
-    return runner.exitCode;
-  } catch (error) {
-    if (!(error instanceof CommanderError)) throw error;
-    await (error.exitCode === 0 ? terminal.out(output) : terminal.err(output));
-    return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
-  }
 }
 
 /** `fleetctl apply -f release.yaml`. Other options are left out, because everyone can read the history. */
