@@ -5,7 +5,7 @@
  * Most of it can also be imported by subject: `/contracts`, `/digest`, `/durable`, `/journal` and `/systemd`. It runs on
  * Deno and on Node 22 or newer, except where a description starts with "Deno only".
  *
- * `docs/wire.md` describes the same documents for other languages.
+ * `docs/reference/wire/README.md` describes the same documents for other languages.
  *
  * @example Decode an attempt, and see why an invalid one is rejected
  * ```ts

@@ -4,8 +4,8 @@
  * @module
  */
 import { type Argument, Command, type Option } from "commander";
-import { CommandRunner, type FleetctlWorld } from "../fleetctl/commands/runner.ts";
 import { addCommands } from "../fleetctl/run_fleetctl.ts";
+import { CommandRunner, type FleetctlWorld } from "../fleetctl/runner.ts";
 
 export const COMMAND_REFERENCE = new URL("../docs/reference/fleetctl.md", import.meta.url);
 

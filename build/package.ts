@@ -55,7 +55,9 @@ async function write(path: string, text: string, mode: number): Promise<void> {
 }
 
 async function main(): Promise<number> {
-  if (Deno.args.length > 0) throw new FleetError("takes no arguments; see docs/package.md", { code: "E_USAGE" });
+  if (Deno.args.length > 0) {
+    throw new FleetError("takes no arguments; see docs/reference/library.md", { code: "E_USAGE" });
+  }
   await buildPackage(join(REPOSITORY_ROOT, "dist", "package")).catch((cause) => {
     throw new FleetError(errorText(cause), { code: "E_BUILD" });
   });

@@ -1,6 +1,6 @@
 /**
  * The documents of an agent upgrade: the operator's attempt, the device's status, and the candidate's self-test report.
- * `docs/wire.md` describes them for other languages.
+ * `docs/reference/wire/README.md` describes them for other languages.
  *
  * @module
  */

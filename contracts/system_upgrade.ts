@@ -1,6 +1,6 @@
 /**
  * The documents of a system upgrade: the operator's attempt, and the status that the updater owns and the agent
- * publishes. `docs/wire.md` describes both for other languages.
+ * publishes. `docs/reference/wire/README.md` describes both for other languages.
  *
  * @module
  */

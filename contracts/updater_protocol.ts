@@ -1,6 +1,6 @@
 /**
  * The protocol of the updater's Unix socket. Each connection carries one request: the client writes a JSON document and
- * shuts down its sending side; the server replies with a JSON document and closes. `docs/wire.md` describes it for
+ * shuts down its sending side; the server replies with a JSON document and closes. `docs/reference/wire/README.md` describes it for
  * other languages.
  *
  * @module
@@ -45,7 +45,7 @@ export type DurablePhase = (typeof DURABLE_PHASES)[number];
 /** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
-/** Codes of a refused request. `docs/wire/updater-socket.md` explains them and how a client should react. */
+/** Codes of a refused request. `docs/reference/wire/updater-socket.md` explains them and how a client should react. */
 export const UPDATER_ERROR_CODES = [
   "E_REQUEST_TOO_LARGE",
   "E_REQUEST_TIMEOUT",

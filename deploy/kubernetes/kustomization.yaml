@@ -1,4 +1,4 @@
-# Runs the operator in a cluster. Use it as the base of your own overlay: docs/kubernetes/install.md.
+# Runs the operator in a cluster. Use it as the base of your own overlay: docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: harmony-fleet

@@ -44,7 +44,7 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             timeoutSeconds: 5
-          # Enough for 10,000 devices: docs/sizing.md.
+          # Enough for 10,000 devices: docs/reference/performance.md.
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { cpu: "2", memory: 1Gi }

@@ -1,4 +1,4 @@
-# The base for OKD and OpenShift. Use it in place of ../kubernetes: docs/kubernetes/install.md.
+# The base for OKD and OpenShift. Use it in place of ../kubernetes: docs/guides/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

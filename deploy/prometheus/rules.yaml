@@ -1,4 +1,4 @@
-# Alerting rules for Harmony Fleet, for Prometheus 2.42 or newer. docs/monitoring.md explains the metrics.
+# Alerting rules for Harmony Fleet, for Prometheus 2.42 or newer. docs/guides/monitoring.md explains the metrics.
 #
 # Every ready operator reports the whole fleet, so the rules take the maximum before they add anything up.
 # keep_firing_for bridges the restart of a single operator, which reports nothing until it has read the fleet.
@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "No fleet-operator is answering, so nothing new starts and no other alert can fire"
           command: "systemctl status fleet-operator"
-          runbook: docs/operations/alerts.md#operatordown
+          runbook: docs/troubleshooting/alerts.md#operatordown
 
       - alert: HarmonyFleetNatsDown
         expr: max by (job) (harmony_fleet_nats_connected) == 0
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "No operator can use NATS"
           command: "journalctl -u fleet-operator"
-          runbook: docs/operations/alerts.md#natsdown
+          runbook: docs/troubleshooting/alerts.md#natsdown
 
       - alert: HarmonyFleetOperatorNotReady
         expr: |
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: "NATS is up, but no operator can read the fleet"
           command: "journalctl -u fleet-operator"
-          runbook: docs/operations/alerts.md#operatornotready
+          runbook: docs/troubleshooting/alerts.md#operatornotready
 
       - alert: HarmonyFleetRestoreHold
         expr: max by (job) (harmony_fleet_operator_on_hold) == 1
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "NATS was restored, and the operators wait for 'fleetctl nats resume'"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#restorehold
+          runbook: docs/troubleshooting/alerts.md#restorehold
 
       - alert: HarmonyFleetOperatorStandingBy
         expr: |
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "An operator stands by, because its store or settings are not the fleet's"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#operatorstandingby
+          runbook: docs/troubleshooting/alerts.md#operatorstandingby
 
       - alert: HarmonyFleetStoreLost
         expr: max by (job) (harmony_fleet_lost_resources) > 0
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "The store lacks devices or deployments that nobody deleted"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#storelost
+          runbook: docs/troubleshooting/alerts.md#storelost
 
       - alert: HarmonyFleetServerDiskFull
         expr: max by (job) (harmony_fleet_nats_disk_full) == 1
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "The NATS server cannot write to its disk"
           command: "journalctl -u fleet-nats"
-          runbook: docs/operations/alerts.md#serverdiskfull
+          runbook: docs/troubleshooting/alerts.md#serverdiskfull
 
       - alert: HarmonyFleetServerCertificateExpires
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() < 2 * 86400
@@ -84,7 +84,7 @@ groups:
         annotations:
           summary: "A NATS server's certificate expires within 2 days"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#servercertificateexpires
+          runbook: docs/troubleshooting/alerts.md#servercertificateexpires
 
       - alert: HarmonyFleetServerCertificateExpiresSoon
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() >= 2 * 86400 < 14 * 86400
@@ -94,7 +94,7 @@ groups:
         annotations:
           summary: "A NATS server's certificate expires within 14 days"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#servercertificateexpiressoon
+          runbook: docs/troubleshooting/alerts.md#servercertificateexpiressoon
 
       - alert: HarmonyFleetReplicaBehind
         expr: max by (job) (harmony_fleet_nats_lagging_servers{state="behind"}) > 0
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "A NATS server does not catch up, and devices may read outdated state from it"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#replicabehind
+          runbook: docs/troubleshooting/alerts.md#replicabehind
 
       - alert: HarmonyFleetReplicaOffline
         expr: max by (job) (harmony_fleet_nats_lagging_servers{state="offline"}) > 0
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "A server of the NATS cluster is offline"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#replicaoffline
+          runbook: docs/troubleshooting/alerts.md#replicaoffline
 
       - alert: HarmonyFleetDevicesSilent
         expr: |
@@ -130,7 +130,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices are silent, and no single site explains it"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#devicessilent
+          runbook: docs/troubleshooting/alerts.md#devicessilent
 
       - alert: HarmonyFleetSiteSilent
         expr: max by (job) (harmony_fleet_silent_sites) > 0
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "Most devices fell silent together at {{ $value }} of the sites"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#sitesilent
+          runbook: docs/troubleshooting/alerts.md#sitesilent
 
       - alert: HarmonyFleetReleaseFailing
         expr: |
@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: "Release {{ $labels.release }} failed on {{ $value }} devices in an hour and is still spreading"
           command: "fleetctl release pause {{ $labels.release }}"
-          runbook: docs/operations/alerts.md#releasefailing
+          runbook: docs/troubleshooting/alerts.md#releasefailing
 
       - alert: HarmonyFleetDevicesQuarantined
         expr: max by (job, release) (harmony_fleet_newly_quarantined_devices) >= 2
@@ -163,7 +163,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices could not restore their previous agent within the last hour"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#devicesquarantined
+          runbook: docs/troubleshooting/alerts.md#devicesquarantined
 
       - alert: HarmonyFleetRebootsOverdue
         expr: max by (job, run) (harmony_fleet_run_devices{state="not_back"}) >= 5
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices of run {{ $labels.run }} did not come back from the reboot"
           command: "fleetctl task devices {{ $labels.run }} --phase running"
-          runbook: docs/operations/alerts.md#rebootsoverdue
+          runbook: docs/troubleshooting/alerts.md#rebootsoverdue
 
       - alert: HarmonyFleetDeploymentFailing
         expr: |
@@ -184,7 +184,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices cannot run deployment {{ $labels.deployment }}"
           command: "fleetctl deployment devices {{ $labels.deployment }} --phase failed"
-          runbook: docs/operations/alerts.md#deploymentfailing
+          runbook: docs/troubleshooting/alerts.md#deploymentfailing
 
       - alert: HarmonyFleetBucketFull
         expr: max by (job, bucket) (harmony_fleet_bucket_bytes / harmony_fleet_bucket_limit_bytes) > 0.9
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "Bucket {{ $labels.bucket }} is {{ $value | humanizePercentage }} full"
           command: "journalctl -u fleet-operator"
-          runbook: docs/operations/alerts.md#bucketfull
+          runbook: docs/troubleshooting/alerts.md#bucketfull
 
       - alert: HarmonyFleetCredentialsExpire
         expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() < 2 * 86400
@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: "A device's credential or certificate expires within 2 days"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#credentialsexpire
+          runbook: docs/troubleshooting/alerts.md#credentialsexpire
 
       - alert: HarmonyFleetCredentialsExpireSoon
         expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() >= 2 * 86400 < 14 * 86400
@@ -214,7 +214,7 @@ groups:
         annotations:
           summary: "A device's credential or certificate expires within 14 days"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#credentialsexpiresoon
+          runbook: docs/troubleshooting/alerts.md#credentialsexpiresoon
 
       - alert: HarmonyFleetReleaseHeld
         expr: max by (job, release, reason) (harmony_fleet_release_held)
@@ -224,7 +224,7 @@ groups:
         annotations:
           summary: "Release {{ $labels.release }} has stopped by itself ({{ $labels.reason }})"
           command: "fleetctl describe release {{ $labels.release }}"
-          runbook: docs/operations/alerts.md#releaseheld
+          runbook: docs/troubleshooting/alerts.md#releaseheld
 
       - alert: HarmonyFleetReleaseStuck
         expr: |
@@ -240,7 +240,7 @@ groups:
         annotations:
           summary: "Online devices have waited an hour for release {{ $labels.release }}, and none is upgrading"
           command: "fleetctl release devices {{ $labels.release }} --phase pending"
-          runbook: docs/operations/alerts.md#releasestuck
+          runbook: docs/troubleshooting/alerts.md#releasestuck
 
       - alert: HarmonyFleetRunFailed
         expr: max by (job, run, reason) (harmony_fleet_run_failed)
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: "Run {{ $labels.run }} ended with {{ $labels.reason }}"
           command: "fleetctl describe task {{ $labels.run }}"
-          runbook: docs/operations/alerts.md#runfailed
+          runbook: docs/troubleshooting/alerts.md#runfailed
 
       - alert: HarmonyFleetCanaryUnavailable
         expr: max by (job, run) (harmony_fleet_run_unavailable_canaries) > 0
@@ -259,7 +259,7 @@ groups:
         annotations:
           summary: "Run {{ $labels.run }} waits for a canary that cannot start, and upgrades no other device"
           command: "fleetctl describe task {{ $labels.run }}"
-          runbook: docs/operations/alerts.md#canaryunavailable
+          runbook: docs/troubleshooting/alerts.md#canaryunavailable
 
       - alert: HarmonyFleetScheduleLate
         expr: time() - max by (job, schedule) (harmony_fleet_schedule_next_tick_timestamp_seconds) > 15 * 60
@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "No operator has handled the tick of schedule {{ $labels.schedule }}"
           command: "fleetctl describe schedule {{ $labels.schedule }}"
-          runbook: docs/operations/alerts.md#schedulelate
+          runbook: docs/troubleshooting/alerts.md#schedulelate
 
       - alert: HarmonyFleetTickSkipped
         expr: max by (job, schedule, reason) (harmony_fleet_schedule_skipped)
@@ -277,7 +277,7 @@ groups:
         annotations:
           summary: "Schedule {{ $labels.schedule }} skipped a run ({{ $labels.reason }})"
           command: "fleetctl describe schedule {{ $labels.schedule }}"
-          runbook: docs/operations/alerts.md#tickskipped
+          runbook: docs/troubleshooting/alerts.md#tickskipped
 
       # These two take whatever is not known to be healthy, including findings that a later version adds.
       - alert: HarmonyFleetDevicesUnhealthy
@@ -292,7 +292,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices are not healthy ({{ $labels.finding }})"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#devicesunhealthy
+          runbook: docs/troubleshooting/alerts.md#devicesunhealthy
 
       - alert: HarmonyFleetResourceUnhealthy
         expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|RunFailed"})
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: "{{ $labels.resource }} is not healthy ({{ $labels.finding }})"
           command: "fleetctl describe {{ $labels.resource }}"
-          runbook: docs/operations/alerts.md#resourceunhealthy
+          runbook: docs/troubleshooting/alerts.md#resourceunhealthy
 
       - alert: HarmonyFleetUnreadable
         expr: max by (job) (harmony_fleet_unreadable_resources) > 0
@@ -312,7 +312,7 @@ groups:
         annotations:
           summary: "An operator cannot read {{ $value }} resources"
           command: "fleetctl status"
-          runbook: docs/operations/alerts.md#unreadable
+          runbook: docs/troubleshooting/alerts.md#unreadable
 
       - alert: HarmonyFleetReconcileFailing
         expr: max by (job, queue) (harmony_fleet_reconcile_failing) > 0
@@ -322,4 +322,4 @@ groups:
         annotations:
           summary: "An operator keeps failing on keys of its {{ $labels.queue }} queue"
           command: "journalctl -u fleet-operator"
-          runbook: docs/operations/alerts.md#reconcilefailing
+          runbook: docs/troubleshooting/alerts.md#reconcilefailing

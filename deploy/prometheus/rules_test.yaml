@@ -131,7 +131,7 @@ tests:
             exp_annotations:
               summary: Release over failed on 3 devices in an hour and is still spreading
               command: fleetctl release pause over
-              runbook: docs/operations/alerts.md#releasefailing
+              runbook: docs/troubleshooting/alerts.md#releasefailing
 
   - name: a release is stuck only if nothing explains the wait
     interval: 1m

@@ -78,6 +78,6 @@ Deno.test("status reports a resource that it cannot read", async () => {
 });
 
 Deno.test("every finding is documented", async () => {
-  const page = await Deno.readTextFile(new URL("../../docs/fleetctl/status.md", import.meta.url));
+  const page = await Deno.readTextFile(new URL("../../docs/troubleshooting/status.md", import.meta.url));
   for (const code of FINDING_CODES) assertStringIncludes(page, `\`${code}\``);
 });

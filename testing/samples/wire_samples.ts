@@ -1,6 +1,6 @@
 /**
  * One sample of every wire document, with every member in it at least once. The golden files, the decoder tests and
- * `docs/wire.md` all show these.
+ * `docs/reference/wire/README.md` all show these.
  *
  * @module
  */

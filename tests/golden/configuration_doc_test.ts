@@ -34,17 +34,14 @@ function documented(page: string, before: string): string[] {
   );
 }
 
-for (
-  const [file, before, decoder] of [
-    ["configuration.md", "<!-- settings: updaterConfig -->", updaterConfig],
-    ["configuration.md", "<!-- settings: operatorConfig -->", operatorConfig],
-    ["identity.md", "<!-- settings: calloutSettings -->", calloutSettings],
-    ["agent.md", "## Configuration", agentConfig],
-  ] as const
-) {
-  Deno.test(`docs/${file} has every setting behind "${before}"`, async () => {
-    const page = await Deno.readTextFile(new URL(file, DOCS));
-    assertEquals(documented(page, before).sort(), members(decoder).sort());
+const CONFIGURATION = await Deno.readTextFile(new URL("reference/configuration.md", DOCS));
+
+for (const [name, decoder] of Object.entries({ agentConfig, updaterConfig, operatorConfig, calloutSettings })) {
+  Deno.test(`the configuration page lists every setting of ${name}`, () => {
+    const tables = decoder === updaterConfig ? [name] : [name, "common"];
+    const listed = tables.flatMap((table) => documented(CONFIGURATION, `<!-- settings: ${table} -->`));
+    // The page explains `bounds` once, below the common table.
+    assertEquals([...listed, "bounds"].sort(), members(decoder).sort());
   });
 }
 
@@ -53,8 +50,8 @@ Deno.test("docs/identity.md explains every reason for refusing a login", async (
   assertEquals(documented(page, "<!-- reasons -->"), [...REFUSAL_REASONS]);
 });
 
-Deno.test("docs/configuration.md has the limits of its settings", async () => {
-  const page = await Deno.readTextFile(new URL("configuration.md", DOCS));
+Deno.test("the configuration page states the limits of its settings", () => {
+  const page = CONFIGURATION;
   const shown = (count: number) => count.toLocaleString("en-US");
   assert(page.includes(`1 to ${NATS_SERVERS_MAX} URLs`));
   assert(page.includes(`1 to ${shown(FLEET_SIZE_MAX)}: devices`) && page.includes(`| ${shown(FLEET_SIZE_DEFAULT)} |`));

@@ -1,5 +1,5 @@
 /**
- * Every reason that a program writes is explained in `docs/wire/`, and no other.
+ * Every reason that a program writes is explained in `docs/reference/wire/`, and no other.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { UPDATER_FAILURES } from "../../updater/system_upgrade/ledger.ts";
 import { readWirePages } from "./wire_pages.ts";
 
 const ROOT = new URL("../../", import.meta.url);
-const page = await readWirePages();
+const page = await readWirePages() + await Deno.readTextFile(new URL("docs/troubleshooting/devices.md", ROOT));
 
 /** Reasons in the first column, or another one, of the table behind a marker. */
 function documented(marker: string, column = 1): string[] {
@@ -31,26 +31,26 @@ function all(text: string, pattern: RegExp): string[] {
   return [...text.matchAll(pattern)].flatMap(([, found]) => found ?? []);
 }
 
-Deno.test("docs/wire/ explains every reason of a status", () => {
+Deno.test("docs/reference/wire/ explains every reason of a status", () => {
   assertEquals(documented("reasons").sort(), UPGRADE_REASONS.toSorted());
 });
 
-Deno.test("docs/wire/ explains every reason of a deployment", () => {
+Deno.test("docs/reference/wire/ explains every reason of a deployment", () => {
   assertEquals(documented("deployment reasons"), [...DEPLOYMENT_REASONS]);
 });
 
-Deno.test("docs/wire/ explains every reason of a device's release", () => {
-  assertEquals(documented("desired reasons"), [...DESIRED_REASONS]);
+Deno.test("the advice codes explain every reason of a device's release", () => {
+  assertEquals(documented("desired reasons").sort(), DESIRED_REASONS.toSorted());
 });
 
-Deno.test("docs/wire/ lists every condition with its reasons", () => {
+Deno.test("docs/reference/wire/ lists every condition with its reasons", () => {
   assertEquals(documented("conditions"), Object.keys(CONDITION_REASONS));
   // The table also mentions statuses, and refers to the reasons of a run instead of repeating them.
   const listed = documented("conditions", 3).filter((name) => !["True", "False", "Unknown"].includes(name));
   assertEquals([...listed, ...TASK_RUN_REASONS].sort(), Object.values(CONDITION_REASONS).flat().sort());
 });
 
-Deno.test("docs/wire/ explains every reason of a system upgrade, each with its class", () => {
+Deno.test("docs/reference/wire/ explains every reason of a system upgrade, each with its class", () => {
   assertEquals(documented("system reasons"), [...SYSTEM_UPGRADE_REASONS]);
   const start = page.indexOf("<!-- table: system reasons -->");
   const rows = (page.slice(start).split("\n\n")[0] ?? "").split("\n").slice(3);

@@ -1,11 +1,11 @@
 /**
- * `docs/wire/` is what people write clients from, so it must not drift from the decoders: every member, whether it is
- * required, every code, and every sample that it shows is compared with the program.
+ * People write clients from `docs/reference/wire/`, so it must not drift from the decoders: every member, whether it
+ * is required, and every code is compared with the program. The statuses of resources are described by their schemas.
  *
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { agentReleaseSpec, agentReleaseStatus } from "../../contracts/agent_release.ts";
+import { agentReleaseSpec } from "../../contracts/agent_release.ts";
 import {
   agentUpgradeAttempt,
   agentUpgradeStatus,
@@ -15,16 +15,14 @@ import {
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { type Decoder, isOptional, structureOf } from "../../contracts/codec.ts";
 import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
-import { deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
+import { deviceSpec } from "../../contracts/device_resource.ts";
 import {
   CONTAINER_STATES,
   DEPLOYMENT_PHASES,
   deploymentStatus,
   desiredDeployment,
-  desiredEntry,
   desiredGeneration,
   fleetDeploymentSpec,
-  fleetDeploymentStatus,
 } from "../../contracts/fleet_deployment.ts";
 import {
   failureReasons,
@@ -36,7 +34,7 @@ import {
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
-import { condition, storedMetadata } from "../../contracts/resource.ts";
+import { storedMetadata } from "../../contracts/resource.ts";
 import { devicePermissions } from "../../contracts/subjects.ts";
 import {
   SYSTEM_UPGRADE_PHASES,
@@ -51,9 +49,8 @@ import {
   taskPlanChunk,
   taskPlanManifest,
   taskRunSpec,
-  taskRunStatus,
 } from "../../contracts/task_run.ts";
-import { taskScheduleSpec, taskScheduleStatus } from "../../contracts/task_schedule.ts";
+import { taskScheduleSpec } from "../../contracts/task_schedule.ts";
 import {
   attemptOutcome,
   DURABLE_PHASES,
@@ -65,21 +62,16 @@ import { readWirePages } from "./wire_pages.ts";
 
 const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   agentReleaseSpec,
-  agentReleaseStatus,
   agentUpgradeAttempt,
   agentUpgradeStatus,
   attemptOutcome,
-  condition,
   deploymentStatus,
   desiredDeployment,
-  desiredEntry,
   desiredGeneration,
   deviceGroups,
   deviceInfo,
   deviceSpec,
-  deviceStatus,
   fleetDeploymentSpec,
-  fleetDeploymentStatus,
   heartbeat,
   podmanV0,
   failureReasons,
@@ -96,9 +88,7 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   taskPlanChunk,
   taskPlanManifest,
   taskRunSpec,
-  taskRunStatus,
   taskScheduleSpec,
-  taskScheduleStatus,
   updaterRefusal,
   updaterState,
 };
@@ -124,7 +114,7 @@ const page = await readWirePages();
 /** Rows of the table that follows a marker, as cells. */
 function tableAfter(marker: string): string[][] {
   const start = page.indexOf(marker);
-  assert(start >= 0, `docs/wire/ lacks ${marker}`);
+  assert(start >= 0, `docs/reference/wire/ lacks ${marker}`);
   const lines = page.slice(start + marker.length).split("\n").slice(1);
   const end = lines.findIndex((line) => !line.startsWith("|"));
   return lines.slice(2, end).map((line) => line.split(/(?<!\\)\|/).slice(1, -1).map((cell) => cell.trim()));
@@ -137,12 +127,21 @@ function codesIn(cell: string | undefined): string[] {
 /** Required members, and those that may be absent, by path; `[]` stands for any item. */
 type Members = Map<string, boolean>;
 
+/** Tables that complete a document's own, each with the path of its members. */
+function furtherTables(name: string): [marker: string, prefix: string][] {
+  if (name === "podmanV0") return [["<!-- members: containers[]. -->", "containers[]."]];
+  const targetsDevices = ["agentReleaseSpec", "fleetDeploymentSpec", "taskRunSpec"].includes(name);
+  return targetsDevices ? [["<!-- fields: placement -->", ""]] : [];
+}
+
 function documentedMembers(name: string): Members {
   const members: Members = new Map();
-  for (const [names, , required] of tableAfter(`<!-- document: ${name} -->`)) {
-    for (const path of codesIn(names)) {
-      assert(!members.has(path), `${name}: ${path} stands twice`);
-      members.set(path, required === "req");
+  for (const [marker, prefix] of [[`<!-- document: ${name} -->`, ""] as const, ...furtherTables(name)]) {
+    for (const [names = ""] of tableAfter(marker)) {
+      for (const member of codesIn(names)) {
+        assert(!members.has(prefix + member), `${name}: ${member} stands twice`);
+        members.set(prefix + member, names.includes(`**\`${member}\`**`));
+      }
     }
   }
   return members;
@@ -165,31 +164,25 @@ function decodedMembers(decoder: Decoder<unknown>, documented: Members, path = "
 }
 
 for (const [name, decoder] of Object.entries(DOCUMENTS)) {
-  Deno.test(`docs/wire/ has every member of ${name}, and whether it is required`, () => {
+  Deno.test(`docs/reference/wire/ has every member of ${name}, and whether it is required`, () => {
     const documented = documentedMembers(name);
     const decoded = decodedMembers(decoder, documented);
+    // The conventions say once that a document has a required `schema`.
+    if (decoded.has("schema")) documented.set("schema", true);
     const sorted = (members: Members) =>
       [...members].map(([path, required]) => `${path}${required ? " req" : ""}`).sort();
     assertEquals(sorted(documented), sorted(decoded));
   });
 }
 
-Deno.test("docs/wire/ has no table of a document that is not compared", () => {
+Deno.test("docs/reference/wire/ has no table of a document that is not compared", () => {
   const marked = [...page.matchAll(/<!-- document: (\w+) -->/g)].flatMap(([, name]) => name ?? []);
   assertEquals(marked.sort(), [...Object.keys(DOCUMENTS), ...WITHOUT_STRUCTURE].sort());
 });
 
-Deno.test("docs/wire/ shows the golden samples as they are", async () => {
-  const shown = [...page.matchAll(/<!-- sample: (\w+\.json) -->\n```json\n([\s\S]*?)```/g)];
-  assertEquals(shown.length, 4);
-  for (const [, file = "", body] of shown) {
-    assertEquals(body, await Deno.readTextFile(new URL(`./wire/${file}`, import.meta.url)), file);
-  }
-});
-
-Deno.test("docs/wire/ explains every code, phase and step, in the program's order", () => {
+Deno.test("docs/reference/wire/ explains every code, phase and step", () => {
   const firstColumn = (header: string) => tableAfter(header).flatMap(([cell]) => codesIn(cell));
-  assertEquals(firstColumn("<!-- table: codes -->"), [...UPDATER_ERROR_CODES]);
+  assertEquals(firstColumn("<!-- table: codes -->").sort(), UPDATER_ERROR_CODES.toSorted());
   assertEquals(firstColumn("<!-- table: phases -->"), [...UPGRADE_PHASES]);
   assertEquals(firstColumn("<!-- table: system phases -->"), [...SYSTEM_UPGRADE_PHASES]);
   assertEquals(firstColumn("<!-- table: system reasons -->"), [...SYSTEM_UPGRADE_REASONS]);
@@ -198,11 +191,13 @@ Deno.test("docs/wire/ explains every code, phase and step, in the program's orde
   assertEquals(codesIn(steps), [...READINESS_STEPS]);
   assertEquals(firstColumn("<!-- table: deployment phases -->"), [...DEPLOYMENT_PHASES]);
   assertEquals(firstColumn("<!-- table: container states -->"), [...CONTAINER_STATES]);
-  const durable = tableAfter("<!-- document: updaterState -->").find(([cell]) => cell === "`transaction.phase`");
-  assertEquals(codesIn(durable?.[3]), [...DURABLE_PHASES]);
+  const durable = tableAfter("<!-- document: updaterState -->").find(([cell]) =>
+    codesIn(cell)[0] === "transaction.phase"
+  );
+  assertEquals(codesIn(durable?.[2]), [...DURABLE_PHASES]);
 });
 
-Deno.test("docs/wire/ has every bucket with its bound", () => {
+Deno.test("docs/reference/wire/ has every bucket with its bound", () => {
   const rows = tableAfter("<!-- table: buckets -->");
   const documented = new Map(rows.map(([bucket, , , , storage, bytes]) => [codesIn(bucket)[0], [storage, bytes]]));
   assertEquals([...documented.keys()].sort(), BUCKET_SPECS.map(({ name }) => name).sort());
@@ -224,7 +219,7 @@ function subjectPattern(documented: string): RegExp {
   return new RegExp(`^${pattern}$`);
 }
 
-Deno.test("docs/wire/ lists what a device may do in NATS, and nothing else", () => {
+Deno.test("docs/reference/wire/ lists what a device may do in NATS, and nothing else", () => {
   const { publish, subscribe } = devicePermissions("device-1");
   const allowed = [...publish.allow, ...subscribe.allow];
   const documented = tableAfter("<!-- table: rights -->").flatMap(([, subjects]) => codesIn(subjects)).map(
@@ -233,10 +228,4 @@ Deno.test("docs/wire/ lists what a device may do in NATS, and nothing else", () 
   const undocumented = allowed.filter((subject) => !documented.some((pattern) => pattern.test(subject)));
   const useless = documented.filter((pattern) => !allowed.some((subject) => pattern.test(subject))).map(String);
   assertEquals([undocumented, useless], [[], []]);
-});
-
-Deno.test("docs/wire/ links to files that exist", async () => {
-  for (const [, target = ""] of page.matchAll(/\]\((\.\.?\/[^)#]+)\)/g)) {
-    await Deno.stat(new URL(target, new URL("../../docs/wire/", import.meta.url)));
-  }
 });

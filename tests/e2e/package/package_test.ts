@@ -1,4 +1,4 @@
-/** The package as a new user gets it: installed in empty folders in each way that docs/package.md shows. */
+/** The package as a new user gets it: installed in empty folders in each way that docs/reference/library.md shows. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";

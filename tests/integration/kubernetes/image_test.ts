@@ -1,5 +1,5 @@
 /**
- * Follows docs/kubernetes/install.md. The test's API server has no nodes, so Podman stands in for the kubelet.
+ * Follows docs/guides/kubernetes.md. The test's API server has no nodes, so Podman stands in for the kubelet.
  *
  * @module
  */
@@ -29,7 +29,7 @@ async function writeFiles(folder: string, files: Record<string, string>, mode = 
 
 /** Applies the page's overlay, and returns the spec of the operator's pods. */
 async function install(server: ApiServer, { dir, server: nats }: ControlPlane) {
-  const page = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/kubernetes/install.md`);
+  const page = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/guides/kubernetes.md`);
   const config = JSON.parse(await Deno.readTextFile(`${REPOSITORY_ROOT}/deploy/kubernetes/operator.json`));
   // By name, to prove that the image can resolve one.
   config.nats.servers = [`tls://localhost:${nats.port}`];

@@ -79,16 +79,16 @@ test("label, JSONPath, get --watch and completion agree with kubectl", async (se
   assertStringIncludes(await fleet.fleetctl("$K version"), "Operator:");
 });
 
-test("the manifest and commands of docs/kubernetes.md upgrade a first device", async (server) => {
+test("the manifest and commands of docs/guides/kubernetes.md upgrade a first device", async (server) => {
   await using fleet = await clusterFleet(server);
   await using tasks = tasksOf(fleet);
   await fleet.operator();
   fleet.world.device("device-7", { capabilities: CAPABLE });
   const system = tasks.system("device-7");
   await fleet.world.untilDevice("device-7", ({ desiredReason }) => desiredReason === "NoGroups");
-  const page = await Deno.readTextFile(new URL("../../../docs/kubernetes.md", import.meta.url));
+  const page = await Deno.readTextFile(new URL("../../../docs/guides/kubernetes.md", import.meta.url));
   const file = `${server.directory}/first.yaml`;
-  await Deno.writeTextFile(file, /```yaml\n([^`]*)/.exec(page)?.[1]?.replaceAll(/^ {3}/gm, "") ?? "");
+  await Deno.writeTextFile(file, /```yaml\n(apiVersion[^`]*)/.exec(page)?.[1] ?? "");
   for (const [, line = ""] of page.matchAll(/\$ kubectl (.*)/g)) {
     await fleet.kubectl(line.replace("=2h", "=2m").replace("first.yaml", file));
   }

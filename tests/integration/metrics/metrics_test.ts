@@ -100,7 +100,7 @@ Deno.test("the metrics of a working fleet", async (t) => {
   await t.step("name no device or site, and are all documented", async () => {
     const scrape = await fleet.scrape();
     assert(!/device-\d|harbour/.test(scrape), scrape);
-    const page = await Deno.readTextFile(new URL("../../../docs/monitoring.md", import.meta.url));
+    const page = await Deno.readTextFile(new URL("../../../docs/guides/monitoring.md", import.meta.url));
     for (const [, name] of scrape.matchAll(/^# TYPE harmony_fleet_(\w+)/gm)) assertStringIncludes(page, `\`${name}\``);
   });
 

@@ -34,13 +34,13 @@ testWith("amtool", "the Alertmanager example routes pages and tickets, and names
 });
 
 Deno.test("every alert links to its runbook, which states its severity", async () => {
-  const page = await Deno.readTextFile(new URL("../../../docs/operations/alerts.md", import.meta.url));
+  const page = await Deno.readTextFile(new URL("../../../docs/troubleshooting/alerts.md", import.meta.url));
   assertEquals(
     Array.from(page.toLowerCase().matchAll(/^## (\w+)\n\n\*\*(\w+)/gm), ([, name, severity]) => `${name} ${severity}`),
     Array.from(RULES, ([name, { labels }]) => `${name.toLowerCase()} ${labels.severity}`),
   );
   for (const [name, { annotations }] of RULES) {
-    assertEquals(annotations.runbook, `docs/operations/alerts.md#${name.toLowerCase()}`);
+    assertEquals(annotations.runbook, `docs/troubleshooting/alerts.md#${name.toLowerCase()}`);
   }
 });
 

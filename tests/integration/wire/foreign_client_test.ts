@@ -1,4 +1,4 @@
-/** Clients written from `docs/wire/` alone speak with the real socket: the page's own Python and shell lines. */
+/** Clients written from `docs/reference/wire/` alone speak with the real socket: the page's own Python and shell lines. */
 import { assert, assertEquals } from "@std/assert";
 import { canonicalDigest } from "../../../contracts/digest.ts";
 import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_protocol.ts";
@@ -15,7 +15,7 @@ const page = await readWirePages();
 function block(language: string, text: string): string {
   const blocks = [...page.matchAll(/```(\w+)\n([\s\S]*?)```/g)];
   const found = blocks.find(([, name, body]) => name === language && body?.includes(text))?.[2];
-  assert(found !== undefined, `docs/wire/ has no ${language} with ${text}`);
+  assert(found !== undefined, `docs/reference/wire/ has no ${language} with ${text}`);
   return found;
 }
 
@@ -83,38 +83,41 @@ async function withUpdater(
   }
 }
 
-Deno.test({ name: "the Python client of docs/wire/ asks, upgrades and is refused", ignore: !python }, async () => {
-  await withUpdater(async ({ directory, path, digests }) => {
-    await Deno.writeTextFile(`${directory}/client.py`, block("python", "def ask("));
-    const client = (...args: string[]) => run("python3", ["client.py", path, ...args], directory);
+Deno.test(
+  { name: "the Python client of docs/reference/wire/ asks, upgrades and is refused", ignore: !python },
+  async () => {
+    await withUpdater(async ({ directory, path, digests }) => {
+      await Deno.writeTextFile(`${directory}/client.py`, block("python", "def ask("));
+      const client = (...args: string[]) => run("python3", ["client.py", path, ...args], directory);
 
-    const status = await client();
-    assertEquals([status.code, JSON.parse(status.stdout)], [0, { protocol: 1, ok: true, state: STATE }]);
+      const status = await client();
+      assertEquals([status.code, JSON.parse(status.stdout)], [0, { protocol: 1, ok: true, state: STATE }]);
 
-    const upgrade = await client("attempt.json");
-    assertEquals([upgrade.code, JSON.parse(upgrade.stdout).outcome.phase], [0, "complete"]);
-    // Members that this version does not know are part of what was bound.
-    assertEquals(digests, [canonicalDigest(newerAttempt)]);
+      const upgrade = await client("attempt.json");
+      assertEquals([upgrade.code, JSON.parse(upgrade.stdout).outcome.phase], [0, "complete"]);
+      // Members that this version does not know are part of what was bound.
+      assertEquals(digests, [canonicalDigest(newerAttempt)]);
 
-    await Deno.writeTextFile(`${directory}/bad.json`, JSON.stringify({ ...newerAttempt, targetVersion: "../x" }));
-    const refused = await client("bad.json");
-    assertEquals([refused.code, JSON.parse(refused.stdout).error.field], [1, "attempt.targetVersion"]);
+      await Deno.writeTextFile(`${directory}/bad.json`, JSON.stringify({ ...newerAttempt, targetVersion: "../x" }));
+      const refused = await client("bad.json");
+      assertEquals([refused.code, JSON.parse(refused.stdout).error.field], [1, "attempt.targetVersion"]);
 
-    await Deno.writeTextFile(`${directory}/other.json`, JSON.stringify({ ...newerAttempt, deviceId: "device-2" }));
-    const busy = await client("other.json");
-    assertEquals([busy.code, JSON.parse(busy.stdout).error.code], [75, "E_BUSY"]);
+      await Deno.writeTextFile(`${directory}/other.json`, JSON.stringify({ ...newerAttempt, deviceId: "device-2" }));
+      const busy = await client("other.json");
+      assertEquals([busy.code, JSON.parse(busy.stdout).error.code], [75, "E_BUSY"]);
 
-    // More than a message: the answer is read although the rest of the request was not.
-    await Deno.writeTextFile(
-      `${directory}/huge.json`,
-      JSON.stringify({ ...newerAttempt, note: "x".repeat(3_000_000) }),
-    );
-    const huge = await client("huge.json");
-    assertEquals([huge.code, JSON.parse(huge.stdout).error.code], [1, "E_REQUEST_TOO_LARGE"]);
-  });
-});
+      // More than a message: the answer is read although the rest of the request was not.
+      await Deno.writeTextFile(
+        `${directory}/huge.json`,
+        JSON.stringify({ ...newerAttempt, note: "x".repeat(3_000_000) }),
+      );
+      const huge = await client("huge.json");
+      assertEquals([huge.code, JSON.parse(huge.stdout).error.code], [1, "E_REQUEST_TOO_LARGE"]);
+    });
+  },
+);
 
-Deno.test({ name: "the Python digest of docs/wire/ is the canonical one", ignore: !python }, async () => {
+Deno.test({ name: "the Python digest of docs/reference/wire/ is the canonical one", ignore: !python }, async () => {
   const script = `${block("python", "def digest(")}
 import sys
 for document in json.loads(sys.argv[1]): print(digest(document))`;
@@ -126,7 +129,7 @@ for document in json.loads(sys.argv[1]): print(digest(document))`;
   assertEquals(stdout.trim().split("\n"), WIRE_SAMPLES.map(({ document }) => canonicalDigest(document)));
 });
 
-Deno.test({ name: "the socat lines of docs/wire/ ask and upgrade", ignore: !socat }, async () => {
+Deno.test({ name: "the socat lines of docs/reference/wire/ ask and upgrade", ignore: !socat }, async () => {
   await withUpdater(async ({ directory, path, digests }) => {
     const lines = block("sh", "socat").replaceAll("/run/harmony-fleet/updater.sock", path);
     const { code, stdout } = await run("sh", ["-eu", "-c", lines], directory);
