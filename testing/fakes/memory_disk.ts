@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { sha256Hex } from "../../contracts/digest.ts";
 import { tornContents } from "./torn_content.ts";
 
 /** Size of a block: space is allocated in these. */
@@ -110,6 +111,22 @@ export function cloneNode<T extends DiskNode>(node: T, copies: Map<DiskNode, Dis
     copy.unsynced = new Map([...copy.unsynced].map(([name, values]) => [name, values.map(cloned)]));
   }
   return copy as T;
+}
+
+const contentDigests = new WeakMap<Uint8Array, string>();
+
+/** All that a program can find out about a tree now, as text. A second name of a node shows the node's number. */
+export function describeNode(node: DiskNode, numbers: Map<DiskNode, number> = new Map()): string {
+  if (numbers.has(node)) return `#${numbers.get(node)}`;
+  numbers.set(node, numbers.size);
+  let text = `${node.kind} ${node.mode} ${node.uid} ${node.gid} `;
+  if (node.kind === "link") return text + JSON.stringify(node.target);
+  if (node.kind === "file") {
+    if (!contentDigests.has(node.content)) contentDigests.set(node.content, sha256Hex(node.content));
+    return `${text}${node.blocks} ${contentDigests.get(node.content)}`;
+  }
+  for (const [name, child] of node.entries) text += `/${name}/(${describeNode(child, numbers)})`;
+  return text;
 }
 
 /** Calls for each node that can be reached now, once. */

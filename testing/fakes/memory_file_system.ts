@@ -28,6 +28,7 @@ import type { FileOperation, OperationName } from "./file_operation.ts";
 import {
   BLOCK_BYTES,
   cloneNode,
+  describeNode,
   type DirectoryNode,
   type FileNode,
   newDirectory,
@@ -116,6 +117,11 @@ export class MemoryFileSystem implements LinkedFileSystem {
       };
     };
     return { count: trees.count, exhaustive: trees.exhaustive, [Symbol.iterator]: states };
+  }
+
+  /** The same text for disks that no program can tell apart. What is durable and what is not does not show in it. */
+  fingerprint(): string {
+    return `${this.#capacityBlocks} ${describeNode(this.#root)}`;
   }
 
   /** Makes everything durable, as a clean shutdown does. */

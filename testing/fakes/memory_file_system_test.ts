@@ -232,3 +232,29 @@ Deno.test("tornContents() goes from the durable content to the newest", () => {
   assertEquals([shorter[0], shorter.at(-1)], ["abcdef", "XY"]);
   for (const expected of ["ab", "XYcdef", "aY", "Xb"]) assert(shorter.includes(expected), shorter.join());
 });
+
+Deno.test("a fingerprint is the same for a copy, and differs after any change that a program can see", async () => {
+  const fs = await diskWithOld();
+  assertEquals(fs.clone().fingerprint(), fs.fingerprint());
+  const changes: ((disk: MemoryFileSystem) => unknown)[] = [
+    () => {},
+    (disk) => write(disk, "/f", "new", false),
+    (disk) => write(disk, "/g", "", false),
+    (disk) => disk.rename("/f", "/g"),
+    (disk) => disk.remove("/f"),
+    (disk) => disk.chown("/f", 1, 0),
+    (disk) => disk.symlink("/f", "/g"),
+    (disk) => disk.symlink("/h", "/g"),
+    (disk) => disk.makeDirectory("/g", 0o700),
+    (disk) => disk.makeDirectory("/g", 0o755),
+    (disk) => disk.makeDirectory("/g/h", 0o755),
+    (disk) => disk.setFreeBlocks(0),
+  ];
+  const fingerprints = new Set<string>();
+  for (const change of changes) {
+    const copy = fs.clone();
+    await change(copy);
+    fingerprints.add(copy.fingerprint());
+  }
+  assertEquals(fingerprints.size, changes.length);
+});

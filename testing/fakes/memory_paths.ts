@@ -24,6 +24,11 @@ function partsOf(path: string): string[] {
   return path.split("/").filter((part) => part !== "" && part !== ".");
 }
 
+/** A UTF-16 unit takes at most three bytes, so that short names need no encoding, which is slow. */
+function isTooLong(name: string): boolean {
+  return name.length * 3 > NAME_MAX_BYTES && new TextEncoder().encode(name).byteLength > NAME_MAX_BYTES;
+}
+
 /**
  * Walks a path.
  *
@@ -46,7 +51,7 @@ export function resolvePath(root: DirectoryNode, path: string, follow: boolean, 
       found = { directory: trail.at(-2) ?? root, name: "", node: trail.at(-1) ?? root };
       continue;
     }
-    if (new TextEncoder().encode(name).byteLength > NAME_MAX_BYTES) throw errnoError("ENAMETOOLONG", action);
+    if (isTooLong(name)) throw errnoError("ENAMETOOLONG", action);
     const node = directory.entries.get(name) ?? null;
     const last = rest.length === 0;
     if (node?.kind === "link" && (follow || !last)) {

@@ -41,7 +41,9 @@ export async function withArtifactWorld(test: (world: ArtifactWorld) => Promise<
 /** Bytes that nothing compresses, the same for the same seed. */
 export function artifactBytes(sizeBytes: number, seed = 1): Uint8Array<ArrayBuffer> {
   const random = seededRandom(seed);
-  return Uint8Array.from({ length: sizeBytes }, () => Math.floor(random() * 256));
+  const words = new Uint32Array(Math.ceil(sizeBytes / 4));
+  for (let index = 0; index < words.length; index++) words[index] = random() * 2 ** 32;
+  return new Uint8Array(words.buffer.slice(0, sizeBytes));
 }
 
 /** How an installation ended, and the files it left. */

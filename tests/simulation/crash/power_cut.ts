@@ -4,12 +4,13 @@
  * @module
  */
 import { assertEquals } from "@std/assert";
-import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { countingGate, killingGate } from "../../../testing/updater/killing_gate.ts";
-import { assertLegalEnd } from "./legal_end.ts";
-import { type LifeOptions, live, newDevice, type Scenario } from "../../../testing/updater/simulated_device.ts";
+import { sha256Hex } from "../../../contracts/digest.ts";
 import type { LinkedFileSystem } from "../../../lib/durable/file_system.ts";
+import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { killingGate } from "../../../testing/updater/killing_gate.ts";
+import { type LifeOptions, live, newDevice, type Scenario } from "../../../testing/updater/simulated_device.ts";
 import type { AgentProcess } from "../../../testing/updater/simulated_service.ts";
+import { assertLegalEnd } from "./legal_end.ts";
 
 /** A life of which the power is cut. */
 export interface CutLife {
@@ -65,41 +66,44 @@ function optionsOf(life: CutLife, copy: MemoryFileSystem): LifeOptions & { reado
 }
 
 /**
- * Number of points of a life.
+ * Lives a life, and copies the disk at each of its points as the kernel sees it there.
  *
  * @param life The life; its disk is left as it is
  */
-export async function countPoints(life: CutLife): Promise<number> {
-  const { gate, points } = countingGate();
-  const end = await live({ ...optionsOf(life, life.disk.clone()), gate });
+export async function cutsOf(life: CutLife): Promise<MemoryFileSystem[]> {
+  const disk = life.disk.clone();
+  const cuts: MemoryFileSystem[] = [];
+  const end = await live({ ...optionsOf(life, disk), gate: async () => void cuts.push(disk.clone()) });
   assertEquals(end.kind, "idle");
-  return points.length;
+  return cuts;
 }
 
 /**
- * Cuts the power at a point.
- *
- * @param life The life; its disk is left as it is
- * @param point The point
- * @returns the disk as the kernel saw it at the cut
+ * Recovers devices after cuts. A recovery depends on nothing but its scenario and its disk, and neighbouring cuts leave
+ * many of the same disks, so each pair is recovered once.
  */
-export async function cutAt(life: CutLife, point: number): Promise<MemoryFileSystem> {
-  const copy = life.disk.clone();
-  const { gate, killed } = killingGate(point);
-  const end = await live({ ...optionsOf(life, copy), gate }, killed);
-  assertEquals(end.kind, "killed");
-  return copy;
-}
+export class Recoveries {
+  readonly #recovered = new Set<string>();
 
-/**
- * Recovers a device after a cut, and asserts that it ends as it must.
- *
- * @param what Where it was cut
- * @param life The recovery; its disk is used up
- */
-export async function assertRecovers(what: string, life: CutLife): Promise<void> {
-  const options = optionsOf(life, life.disk);
-  const end = await live(options);
-  assertEquals(end.kind, "idle", `${what}: ${end.kind === "fatal" ? String(end.error) : ""}`);
-  await assertLegalEnd(what, options.disk, options.process, life.scenario);
+  /** How many different states were recovered from. */
+  get count(): number {
+    return this.#recovered.size;
+  }
+
+  /**
+   * Asserts that the device ends as it must.
+   *
+   * @param what Where it was cut
+   * @param life The life that was cut
+   * @param disk A state that the cut left; it is used up
+   */
+  async assertRecovers(what: string, life: CutLife, disk: MemoryFileSystem): Promise<void> {
+    const key = sha256Hex(`${life.scenario.name} ${disk.fingerprint()}`);
+    if (this.#recovered.has(key)) return;
+    const options = optionsOf(recoveryLife(life, disk), disk);
+    const end = await live(options);
+    assertEquals(end.kind, "idle", `${what}: ${end.kind === "fatal" ? String(end.error) : ""}`);
+    await assertLegalEnd(what, options.disk, options.process, life.scenario);
+    this.#recovered.add(key);
+  }
 }

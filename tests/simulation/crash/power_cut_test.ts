@@ -1,20 +1,12 @@
-import { report } from "../../../testing/report.ts";
 import { assert, assertEquals } from "@std/assert";
 import { errorText } from "../../../contracts/errors.ts";
 import type { LinkedFileSystem, WritableFile } from "../../../lib/durable/file_system.ts";
 import type { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { report } from "../../../testing/report.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
-import {
-  assertRecovers,
-  countPoints,
-  cutAt,
-  type CutLife,
-  killedLife,
-  recoveryLife,
-  upgradeLife,
-} from "./power_cut.ts";
 import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
 import type { Scenario } from "../../../testing/updater/simulated_device.ts";
+import { type CutLife, cutsOf, killedLife, Recoveries, recoveryLife, upgradeLife } from "./power_cut.ts";
 
 /** Least number of states that are recovered from when there are more of them. */
 const SAMPLE_STATES = Number(Deno.env.get("POWER_CUT_STATES") ?? 100_000);
@@ -22,24 +14,23 @@ const SAMPLE_STATES = Number(Deno.env.get("POWER_CUT_STATES") ?? 100_000);
 const STATES_PER_CUT_MAX = 4_096;
 
 /** Every state of every cut of a life, one by one. */
-async function* everyCut(life: CutLife): AsyncGenerator<{ what: string; state: CutLife }> {
-  const points = await countPoints(life);
-  for (let point = 0; point < points; point++) {
-    const states = (await cutAt(life, point)).crashStates({ limit: STATES_PER_CUT_MAX });
+async function* everyCut(life: CutLife): AsyncGenerator<{ what: string; disk: MemoryFileSystem }> {
+  for (const [point, cut] of (await cutsOf(life)).entries()) {
+    const states = cut.crashStates({ limit: STATES_PER_CUT_MAX });
     assert(states.exhaustive, `${life.scenario.name}, point ${point}: ${states.count} states are a sample`);
     let index = 0;
-    for (const disk of states) {
-      yield { what: `${life.scenario.name}, cut at ${point}, state ${index++}`, state: recoveryLife(life, disk) };
-    }
+    for (const disk of states) yield { what: `${life.scenario.name}, cut at ${point}, state ${index++}`, disk };
   }
 }
 
+const recoveries = new Recoveries();
 let statesOfOneCut = 0;
 
 Deno.test("a power cut at any point of an upgrade or rollback: every state of the disk is recovered from", async () => {
   for (const scenario of SCENARIOS) {
-    for await (const { what, state } of everyCut(await upgradeLife(scenario))) {
-      await assertRecovers(what, state);
+    const life = await upgradeLife(scenario);
+    for await (const { what, disk } of everyCut(life)) {
+      await recoveries.assertRecovers(what, life, disk);
       statesOfOneCut++;
     }
   }
@@ -56,17 +47,17 @@ Deno.test("a power cut at any point of the recovery from a kill or a cut: a seed
   while (states < wanted) {
     const scenario = pick(SCENARIOS, random);
     const recovery = await interrupted(await upgradeLife(scenario), random);
-    const points = await countPoints(recovery);
-    for (let point = 0; point < points; point++) {
+    for (const [point, cut] of (await cutsOf(recovery)).entries()) {
       let index = 0;
-      for (const disk of (await cutAt(recovery, point)).crashStates({ limit: STATES_PER_CUT_MAX })) {
+      for (const disk of cut.crashStates({ limit: STATES_PER_CUT_MAX })) {
         const what = `${scenario.name}, seed ${seed}, cut again at ${point}, state ${index++}`;
-        await assertRecovers(what, recoveryLife(recovery, disk));
+        await recoveries.assertRecovers(what, recovery, disk);
         states++;
       }
     }
   }
   report(`power cut: ${states} disk states after a kill or cut and a cut, all of them recovered from`);
+  report(`power cut: ${recoveries.count} different disk states in all`);
 });
 
 function pick<T>(items: readonly T[], random: () => number): T {
@@ -77,9 +68,9 @@ function pick<T>(items: readonly T[], random: () => number): T {
 
 /** An upgrade that met a power cut, or whose updater was killed while the kernel kept what it had not written. */
 async function interrupted(life: CutLife, random: () => number): Promise<CutLife> {
-  const point = Math.floor(random() * await countPoints(life));
+  const [point, cut] = pick([...(await cutsOf(life)).entries()], random);
   if (random() < 0.5) return await killedLife(life, point);
-  return recoveryLife(life, pick([...(await cutAt(life, point)).crashStates({ limit: STATES_PER_CUT_MAX })], random));
+  return recoveryLife(life, pick([...cut.crashStates({ limit: STATES_PER_CUT_MAX })], random));
 }
 
 /** A disk that forgets one kind of sync: what a missing line in the durable replace would do. */
@@ -107,9 +98,11 @@ async function firstIllegal(
   scenario: Scenario,
   view: (disk: MemoryFileSystem) => LinkedFileSystem,
 ): Promise<string | undefined> {
-  for await (const { what, state } of everyCut({ ...await upgradeLife(scenario), view })) {
+  const life = { ...await upgradeLife(scenario), view };
+  const withView = new Recoveries();
+  for await (const { what, disk } of everyCut(life)) {
     try {
-      await assertRecovers(what, state);
+      await withView.assertRecovers(what, life, disk);
     } catch (error) {
       return errorText(error);
     }
