@@ -3,7 +3,7 @@
 
 # The oldest that admits a device with a token.
 NATS_MIN_VERSION=2.10.4
-# See docs/cluster.md.
+# See docs/guides/nats.md.
 readonly NATS_CLUSTER_MIN_VERSION=2.11.0
 readonly NATS_GO_MODULE=github.com/nats-io/nats-server/v2@v2.15.2
 

@@ -347,7 +347,7 @@ function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice 
   if (latest?.phase !== "failed") return undefined;
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
-    SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/operations/system-upgrades.md`,
+    SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/guides/system-upgrades.md`,
     `then start a new task: ${shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`}`,
   ]);
 }

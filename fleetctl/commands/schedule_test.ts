@@ -5,7 +5,7 @@ import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
-const guide = await Deno.readTextFile(new URL("../../docs/fleetctl/schedules.md", import.meta.url));
+const guide = await Deno.readTextFile(new URL("../../docs/guides/system-upgrades.md", import.meta.url));
 const MANIFEST = /```yaml\n([^]*?)```/.exec(guide)?.[1] ?? "";
 
 async function open() {

@@ -1,5 +1,5 @@
 /**
- * `callout.json` and the keys that it names. `docs/identity.md` describes each setting.
+ * `callout.json` and the keys that it names. `docs/reference/configuration.md` describes each setting.
  *
  * @module
  */

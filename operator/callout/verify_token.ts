@@ -12,7 +12,7 @@ import type { TokenSettings } from "../../fleet/callout_settings.ts";
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
 const TOKEN_CLOCK_TOLERANCE_MS = 60_000;
 
-/** `docs/identity.md` says what to do about each. */
+/** `docs/guides/identity.md` says what to do about each. */
 export const REFUSAL_REASONS = [
   "NoToken",
   "MalformedToken",

@@ -45,8 +45,8 @@ for (const [name, decoder] of Object.entries({ agentConfig, updaterConfig, opera
   });
 }
 
-Deno.test("docs/identity.md explains every reason for refusing a login", async () => {
-  const page = await Deno.readTextFile(new URL("identity.md", DOCS));
+Deno.test("docs/guides/identity.md explains every reason for refusing a login", async () => {
+  const page = await Deno.readTextFile(new URL("guides/identity.md", DOCS));
   assertEquals(documented(page, "<!-- reasons -->"), [...REFUSAL_REASONS]);
 });
 

@@ -65,13 +65,14 @@ Deno.test("docs/reference/wire/ explains every reason of a system upgrade, each 
   }
 });
 
-Deno.test("docs/operations/ says what to do about every reason of a run and of a system upgrade", async () => {
-  const read = (name: string) => Deno.readTextFile(new URL(`docs/operations/${name}`, ROOT));
+Deno.test("the guide to system upgrades says what to do about every reason of a run and of a system upgrade", async () => {
+  const guide = await Deno.readTextFile(new URL("docs/guides/system-upgrades.md", ROOT));
+  const [onRuns = "", onUpgrades = ""] = guide.split("## Failed system upgrades\n");
   const named = (text: string) => new Set(all(text, /`([A-Z][A-Za-z]+)`/g));
-  const runs = named(await read("tasks.md"));
+  const runs = named(onRuns);
   const well = new Set(["CanariesReleased", "AllReleased", "AllSucceeded"]);
   assertEquals(TASK_RUN_REASONS.filter((reason) => !well.has(reason) && !runs.has(reason)), []);
-  const upgrades = named(await read("system-upgrades.md"));
+  const upgrades = named(onUpgrades);
   // What went well, and what a person has asked for.
   const asked = new Set(["Upgraded", "Rebooted", "NothingToDo", "Withdrawn"]);
   assertEquals(SYSTEM_UPGRADE_REASONS.filter((reason) => !asked.has(reason) && !upgrades.has(reason)), []);

@@ -1,6 +1,6 @@
 /**
  * A lab device that gets its updater from a repository. Both are set up with the commands of
- * `docs/operations/updater-package.md`, so that what is proven is the text.
+ * `docs/guides/upgrading.md`, so that what is proven is the text.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import { endingWithUs } from "./run_folder.ts";
 import { assertSound } from "./scenario.ts";
 
 export const TAKEOVER = "fleet-updater-takeover.service";
-const GUIDE = new URL("../../docs/operations/updater-package.md", import.meta.url);
+const GUIDE = new URL("../../docs/guides/upgrading.md", import.meta.url);
 const WAIT_MS = 180_000;
 
 async function commandsUnder(heading: string): Promise<string> {

@@ -1,12 +1,12 @@
 /**
- * Runbooks of `docs/operations/repair.md`: the lab types the commands that it tells a person to type, so that what is proven is the
- * text.
+ * Runbooks of `docs/troubleshooting/repair.md`: the lab types the commands that it tells a person to type, so that
+ * what is proven is the text.
  *
  * @module
  */
 import type { Device, DeviceRun } from "./device.ts";
 
-const OPERATIONS = new URL("../../docs/operations/repair.md", import.meta.url);
+const OPERATIONS = new URL("../../docs/troubleshooting/repair.md", import.meta.url);
 /** A numbered step with the lines that belong to it. */
 const STEP_REGEXP = /^\d+\. .*(?:\n {3}.*)*/gm;
 /** A command in a step; other code in the text is the name of something. */
@@ -23,7 +23,7 @@ export async function runbookCommands(heading: string): Promise<readonly (readon
   const sections = (await Deno.readTextFile(OPERATIONS)).split(/^## /m);
   const section = sections.find((text) => text.startsWith(heading)) ?? "";
   const steps = section.match(STEP_REGEXP) ?? [];
-  if (steps.length === 0) throw new Error(`Cannot follow docs/operations/repair.md: no steps for ${heading}`);
+  if (steps.length === 0) throw new Error(`Cannot follow docs/troubleshooting/repair.md: no steps for ${heading}`);
   return steps.map((step) =>
     Array.from(step.replaceAll(/\s+/g, " ").matchAll(COMMAND_REGEXP), ([, command = ""]) => command)
   );
@@ -54,7 +54,7 @@ export async function readRunbook(heading: string, { device }: { readonly device
       const [command, ...others] = steps[step - 1] ?? [];
       if (command === undefined || others.length > 0) {
         throw new Error(
-          `Cannot follow docs/operations/repair.md: step ${step} of ${heading} has not exactly one command`,
+          `Cannot follow docs/troubleshooting/repair.md: step ${step} of ${heading} has not exactly one command`,
         );
       }
       const typed = Object.entries(values).reduce((text, [word, value]) => text.replaceAll(word, value), command);

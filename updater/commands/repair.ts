@@ -1,6 +1,6 @@
 /**
  * `fleet-updater repair`: recovers from `rollback-failed`, an agent that no longer starts, or a corrupt journal.
- * Without `--select` it changes nothing. The runbook is `docs/operations/repair.md`.
+ * Without `--select` it changes nothing. The runbook is `docs/troubleshooting/repair.md`.
  *
  * @module
  */

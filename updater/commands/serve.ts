@@ -107,7 +107,7 @@ async function openJournal(
     return await JournalStore.open(osFileSystem, paths);
   } catch (error) {
     if (!isFleetError(error, "E_JOURNAL_CORRUPT")) throw error;
-    const next = "run `fleet-updater repair` as root; see docs/operations/repair.md, JournalCorrupt";
+    const next = "run `fleet-updater repair` as root; see docs/troubleshooting/repair.md, JournalCorrupt";
     log.error("journal corrupt: the updater cannot start", { journal: paths.journal, error: errorText(error), next });
     return null;
   }

@@ -189,7 +189,7 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
     const isCorrupt = error.code === "E_LEDGER_CORRUPT";
     const problem = bounded(isCorrupt ? error.message : `Cannot use the ledger: ${errorText(error)}`);
     const next = isCorrupt
-      ? "run `fleet-updater repair` as root; see docs/operations/repair.md, LedgerCorrupt"
+      ? "run `fleet-updater repair` as root; see docs/troubleshooting/repair.md, LedgerCorrupt"
       : "restart the updater to try again";
     const message = isCorrupt ? "ledger corrupt: no system upgrades" : "ledger unusable: no system upgrades";
     log.error(message, { ledger: paths.ledger, error: problem, next });

@@ -36,7 +36,7 @@ export async function findNatsServer(): Promise<string> {
   );
 }
 
-/** A server that is new enough for a cluster (`docs/cluster.md`), or null. */
+/** A server that is new enough for a cluster (`docs/guides/nats.md`), or null. */
 export async function findClusterServer(): Promise<string | null> {
   for (const candidate of [await findNatsServer(), `${TOOLS_BINARY}-cluster`]) {
     if (!await isFile(candidate)) continue;

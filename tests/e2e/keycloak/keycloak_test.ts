@@ -1,4 +1,7 @@
-/** Runs the commands of `docs/issuers.md`. Only the addresses and folders differ, and the services run without systemd. */
+/**
+ * Runs the Keycloak commands of `docs/guides/identity.md`. Only the addresses and folders differ, and the services run
+ * without systemd.
+ */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { decodeJwt } from "jose";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
@@ -16,7 +19,7 @@ import { startArtifactHost } from "../../../testing/servers/https/artifact_host.
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { missingKeycloak, startKeycloak } from "./keycloak.ts";
 
-const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/issuers.md`);
+const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/guides/identity.md`);
 const missing = missingKeycloak();
 
 Deno.test({

@@ -1,5 +1,5 @@
 /**
- * Faults of a device's surroundings and of its state, and the ways back that `docs/operations.md` describes.
+ * Faults of a device's surroundings and of its state, and the ways back that `docs/troubleshooting/repair.md` describes.
  *
  * @module
  */

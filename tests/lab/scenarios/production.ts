@@ -1,5 +1,6 @@
 /**
- * Types the commands of `docs/production.md` on three fresh machines. A test issuer stands in for Zitadel.
+ * Types the commands of `docs/start/production.md` and `docs/guides/backup.md` on three fresh machines. A test issuer
+ * stands in for Zitadel.
  *
  * @module
  */
@@ -71,7 +72,8 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
   };
   // The machines share this one's network, so the server gets a free loopback port.
   const port = freePort();
-  const page = (await Deno.readTextFile(`${REPOSITORY}docs/production.md`))
+  const guides = ["docs/start/production.md", "docs/guides/backup.md"];
+  const page = guides.map((path) => Deno.readTextFileSync(`${REPOSITORY}${path}`)).join("\n")
     .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId)
     .replaceAll(":4222", `:${port}`).replace(`--host ${HOST}`, `$& --listen 127.0.0.1 --port ${port}`);
   const blocks = Array.from(page.matchAll(/```sh\n([^]*?)```/g), ([, block = ""]) => block);
@@ -101,7 +103,7 @@ async function assertLaterChanges(server: Device): Promise<void> {
 
 export const PRODUCTION_GUIDE: Scenario = {
   name: "production-guide",
-  title: "docs/production.md leads from empty machines to a secured fleet, and restores it on a new server",
+  title: "the guides lead from empty machines to a secured fleet, and restore it on a new server",
   async run(lab, note) {
     await lab.device.shutDown("poweroff");
     await using stack = new AsyncDisposableStack();
