@@ -124,3 +124,10 @@ export function acceptedCondition(
     message: `targetSelector.matchExpressions is not supported: the ${what} is placed on no device`,
   };
 }
+
+export function conditionOf(
+  { status }: { readonly status?: { readonly conditions?: readonly Condition[] } },
+  type: string,
+): Condition | undefined {
+  return status?.conditions?.find((condition) => condition.type === type);
+}

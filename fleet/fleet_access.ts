@@ -5,18 +5,18 @@
  */
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import type { BucketName } from "../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../contracts/codec.ts";
 import type { Heartbeat } from "../contracts/device.ts";
 import type { DeviceStatus } from "../contracts/device_resource.ts";
+import { isFleetError } from "../contracts/errors.ts";
 import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
 import type { ReleaseChangeRecord, RolloutHistoryRecord, TickRecord } from "../contracts/history.ts";
 import type { OperatorInfo } from "../contracts/operator_info.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
-import type { TaskHistoryRecord } from "../contracts/task_run.ts";
-import type { BucketUsage } from "../lib/bus/port.ts";
-import type { ControlPlane } from "./access/alarms.ts";
+import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.ts";
+import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
+import type { ControlPlane } from "./alarms.ts";
 import type { ResourceStore } from "./resource_store.ts";
-import type { TaskPlan } from "./tasks/plan.ts";
-import type { LeftOutDevice } from "./tasks/targets.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
 export type Reported<T> =
@@ -150,4 +150,29 @@ export interface FleetAccess {
   /** Reports disconnects and reconnects until the returned function is called. */
   onConnection(listener: (connected: boolean) => void): () => void;
   close(): Promise<void>;
+}
+
+export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
+  if (entry === null || entry === undefined) return { kind: "absent" };
+  const { receivedAtMs } = entry;
+  try {
+    return { kind: "value", value: decodeBytes(decoder, entry.value, maxBytes), receivedAtMs };
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return { kind: "unreadable", problem: error.message, receivedAtMs };
+  }
+}
+
+export interface TaskPlan {
+  readonly manifest: TaskPlanManifest;
+  readonly canaries: readonly string[];
+  readonly others: readonly string[];
+}
+
+/** A device that matches but is not a target. */
+export interface LeftOutDevice {
+  readonly id: string;
+  readonly isCanary: boolean;
+  /** One of `LEFT_OUT_REASONS`, or a reason added by a newer operator. */
+  readonly reason: string;
 }

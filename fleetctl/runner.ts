@@ -18,12 +18,7 @@ import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
 import { printable } from "../lib/printable.ts";
 import { openBus } from "./connection/open_fleet.ts";
-import {
-  type ConnectionFlags,
-  type ConnectionSettings,
-  type Environment,
-  secretFileOf,
-} from "./connection/settings.ts";
+import { type ConnectionFlags, type ConnectionSettings, type Environment, secretFileOf } from "./connection/settings.ts";
 import { EXIT, type ExitCode } from "./errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
 import { note, type Terminal, withProgress } from "./render/terminal.ts";

@@ -14,7 +14,7 @@ import { Informer, type RunnableInformer } from "../lib/informer.ts";
 import { DeploymentCache } from "./cache/deployment_cache.ts";
 import { FleetCache } from "./cache/fleet_cache.ts";
 import { Sweeper } from "./cleanup/sweeper.ts";
-import { sendHeartbeats } from "./control_plane/heartbeat.ts";
+import { sendHeartbeats } from "./control_plane/alarms.ts";
 import type { OperatorContext } from "./controller/context.ts";
 import { Refusals } from "./controller/refusals.ts";
 import { Deployments } from "./deployments/deployments.ts";

@@ -18,8 +18,7 @@ import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
 import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
 import { certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
-import { untilHeld, waitOutHold } from "./control_plane/restore_hold.ts";
-import { type Role, takeRole } from "./control_plane/role.ts";
+import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
@@ -63,7 +62,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
       if (kind === "closed") lifetime.abort();
     });
     try {
-      await serveOrHold(bus, { ...options, monitor, claim }, AbortSignal.any([signal, lifetime.signal]));
+      await serveInRole(bus, { ...options, monitor, claim }, AbortSignal.any([signal, lifetime.signal]));
     } catch (error) {
       if (signal.aborted || !lifetime.signal.aborted) throw error;
     } finally {
@@ -85,63 +84,51 @@ function alarmsOn(bus: Bus, { monitor }: Process): AlarmContext {
 }
 
 /** Starts over whenever a restore's hold begins or ends, or the fleet's store or settings change. */
-async function serveOrHold(bus: Bus & BusAdmin, process: Process, signal: AbortSignal): Promise<void> {
-  const { config: { fleetSize, replicas }, log, monitor, observeOnHold = () => {} } = process;
+async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortSignal): Promise<void> {
   if (process.observe !== undefined) return await serve(bus, bus, process, signal);
   while (!signal.aborted) {
-    const hold = await untilDone("reach JetStream", () => bus.restoreHold(), log, signal);
     const changed = new AbortController();
-    const until = AbortSignal.any([signal, changed.signal]);
-    const unlessChanged = (error: unknown) => {
-      if (error !== changed.signal.reason) throw error;
-    };
-    monitor.bus = hold === "none" ? undefined : bus;
-    if (hold === "none") {
-      await serveOrStandBy(bus, untilHeld(bus, () => changed.abort()), process, until).catch(unlessChanged);
-      continue;
-    }
-    log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
-    await Promise.all([
-      waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), until).finally(() =>
-        changed.abort()
-      ),
-      keepAlarm(alarmsOn(bus, process), "hold", () => ({ hold }), until),
-      // With a monitor of its own, so that an operator on hold does not report itself ready.
-      hold === "restored" &&
-      serve(bus, bus, { ...process, observe: observeOnHold, monitor: new Monitor() }, until).catch(unlessChanged),
-    ]).finally(() => changed.abort());
+    const end = () => changed.abort();
+    const unlessChanged = (error: unknown) => error === changed.signal.reason ? [] : Promise.reject(error);
+    const duties = await startDuties(bus, process, end, AbortSignal.any([signal, changed.signal])).catch(unlessChanged);
+    // The first to end stops the others, and even after a failure none may outlive its role.
+    await Promise.allSettled(duties.map((duty) => duty.finally(end)));
+    for (const duty of duties) await duty.catch(unlessChanged);
   }
 }
 
-/** Serves only if the operator's store and settings are the fleet's. Returns when that may have changed. */
-async function serveOrStandBy(
+/** Starts what an operator does on hold, standing by or at work. The first duty ends when that role is outdated. */
+async function startDuties(
   bus: Bus & BusAdmin,
-  admin: BusAdmin,
   process: Process,
+  onHold: () => void,
   signal: AbortSignal,
-): Promise<void> {
-  const { claim, cluster, log, monitor } = process;
+): Promise<Promise<void>[]> {
+  const { claim, cluster, config: { fleetSize, replicas }, log, monitor, observeOnHold = () => {} } = process;
+  const alarms = alarmsOn(bus, process);
+  const hold = await untilDone("reach JetStream", () => bus.restoreHold(), log, signal);
+  monitor.bus = hold === "none" ? undefined : bus;
+  if (hold !== "none") {
+    log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
+    // With a monitor of its own, so that an operator on hold does not report itself ready.
+    const observer = { ...process, observe: observeOnHold, monitor: new Monitor() };
+    return [
+      waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
+      keepAlarm(alarms, "hold", () => ({ hold }), signal),
+      ...hold === "restored" ? [serve(bus, bus, observer, signal)] : [],
+    ];
+  }
+  const admin = untilHeld(bus, onHold);
   const store = { namespace: cluster?.namespace };
   const role = await untilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
-  const ended = new AbortController();
-  const until = AbortSignal.any([signal, ended.signal]);
-  const alarms = alarmsOn(bus, process);
-  const running = [untilOutdated(role, until).finally(() => ended.abort())];
-  try {
-    if (role.standby === undefined) {
-      running.push(...checkServers(alarms, bus.servers, monitor, until));
-      return await serve(bus, admin, process, until);
-    }
-    monitor.bus = bus;
-    log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
-    const alarm = { ...role.standby, since: new Date().toISOString() };
-    await keepAlarm(alarms, "standby", () => alarm, until);
-  } catch (error) {
-    if (error !== ended.signal.reason) throw error;
-  } finally {
-    ended.abort();
-    await Promise.all(running);
+  const outdated = untilOutdated(role, signal);
+  if (role.standby === undefined) {
+    return [outdated, ...checkServers(alarms, bus.servers, monitor, signal), serve(bus, admin, process, signal)];
   }
+  monitor.bus = bus;
+  log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
+  const alarm = { ...role.standby, since: new Date().toISOString() };
+  return [outdated, keepAlarm(alarms, "standby", () => alarm, signal)];
 }
 
 /** Also returns when the signal aborts. */

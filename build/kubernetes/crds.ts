@@ -7,7 +7,7 @@ import { stringify } from "yaml";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import type { Schema } from "../../contracts/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { structuralSchema } from "./structural_schema.ts";
 
 export const CRD_FOLDER = new URL("../../deploy/kubernetes/crds/", import.meta.url);

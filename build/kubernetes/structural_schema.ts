@@ -5,7 +5,7 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import type { Rule, Schema } from "../../contracts/schema.ts";
-import { constraintsOf } from "../../fleet/display/constraints.ts";
+import { constraintsOf } from "../../fleet/kinds/resource_schema.ts";
 
 /** @throws {Error} naming the first field below `path` that has no type or no description */
 export function structuralSchema(schema: Schema, path: string): Schema {

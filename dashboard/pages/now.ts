@@ -8,7 +8,7 @@ import { age } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
-import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/headline.ts";
+import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
 import { curveChart } from "../parts/curves.ts";
 import { findingCard } from "../parts/findings.ts";
 import { heading, type Page } from "../parts/layout.ts";

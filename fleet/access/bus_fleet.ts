@@ -17,21 +17,19 @@ import {
 } from "../../contracts/history.ts";
 import { ATTEMPT_MAX_BYTES, DEVICE_DOCUMENT_MAX_BYTES, STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
-import type { FleetAccess } from "../fleet_access.ts";
-import { pastTicksIn } from "../schedules/past_ticks.ts";
-import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
-import { activateStore, readActiveStore } from "./active_store.ts";
-import { openStore } from "./open_store.ts";
-import type { OnMalformed, ResourceStore } from "../resource_store.ts";
 import { NatsBucketSpace } from "../../lib/bus/bucket_space.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BucketSpace, Bus } from "../../lib/bus/port.ts";
+import { decodeEntry, type FleetAccess } from "../fleet_access.ts";
+import type { OnMalformed, ResourceStore } from "../resource_store.ts";
+import { pastTicksIn } from "../schedules/past_ticks.ts";
+import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
-import { readDeviceReports } from "./device_reports.ts";
+import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import {
-  decodeEntry,
   readBucketUsage,
   readDeployments,
+  readDeviceReports,
   readHeartbeatTimes,
   readHistory,
   readRollouts,

@@ -11,7 +11,7 @@ import { READ_ONLY_USER } from "../../contracts/subjects.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import type { Bus, RestoreHold } from "../../lib/bus/port.ts";
 import { readRestoreHold } from "../../lib/bus/restore_hold.ts";
-import { holderOfFleet } from "./active_store.ts";
+import { decodeEntry } from "../fleet_access.ts";
 import type { ResourceOf, ResourceStore } from "../resource_store.ts";
 import {
   ALARM_DECODERS,
@@ -23,8 +23,8 @@ import {
   type AlarmTopic,
   type ControlPlane,
   type Missing,
-} from "./alarms.ts";
-import { decodeEntry } from "./read_buckets.ts";
+} from "../alarms.ts";
+import { holderOfFleet } from "./open_store.ts";
 
 export interface ControlPlaneSources {
   readonly bus: Bus;

@@ -1,9 +1,22 @@
+/**
+ * Opens the resource store, and records in NATS which store holds the fleet. Operators on different stores would
+ * overwrite each other's desired state, so only those on the active store work.
+ *
+ * @module
+ */
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { decodeBytes, object, optional } from "../../contracts/codec.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import { resourceName } from "../../contracts/formats.ts";
+import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
+import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import type { Bus } from "../../lib/bus/port.ts";
+import type { ResourceStore } from "../resource_store.ts";
 import { EmbeddedStore, type EmbeddedStoreOptions } from "../stores/embedded.ts";
+import { LEDGER_KINDS, positionKey, WITNESS_KEY } from "../stores/kubernetes/deletion_ledger.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { KubernetesStore, type KubernetesStoreOptions } from "../stores/kubernetes/store.ts";
-import type { ResourceStore } from "../resource_store.ts";
+import { kindFilter } from "../stores/resource_document.ts";
 
 /** Where the fleet's resources are stored. */
 export interface StoreConfig extends EmbeddedStoreOptions {
@@ -30,4 +43,58 @@ export async function openStore(config: StoreConfig): Promise<ResourceStore> {
     return new KubernetesStore(cluster, { onMalformed: options.onMalformed, ...identity, ...clusterOptions });
   }
   return new EmbeddedStore(await bus.bucket(BUCKETS.resources), options);
+}
+
+type Buckets = Pick<Bus, "bucket">;
+
+/** A Kubernetes namespace, or else the embedded store. */
+export interface StoreId {
+  readonly namespace?: string | undefined;
+}
+
+const KEY = "active-store";
+const storeId = object({ namespace: optional(resourceName) });
+const encode = ({ namespace }: StoreId) => new TextEncoder().encode(JSON.stringify({ namespace }));
+
+export function storeName({ namespace }: StoreId): string {
+  return namespace === undefined ? "the embedded store" : `the Kubernetes namespace ${namespace}`;
+}
+
+/** Undefined for a fleet that is new, or has never left the embedded store. */
+export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined> {
+  try {
+    const entry = await (await bus.bucket(BUCKETS.resources)).get(KEY);
+    return entry === null ? undefined : decodeBytes(storeId, entry.value, RESOURCE_MAX_BYTES);
+  } catch (error) {
+    if (isFleetError(error, "E_BUS_NO_BUCKET")) return undefined;
+    throw error;
+  }
+}
+
+/** The store that holds the fleet, or `own` if none does yet. */
+export async function holderOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
+  return await readActiveStore(bus) ?? (own.namespace === undefined || await hasEmbeddedFleet(bus) ? {} : own);
+}
+
+async function hasEmbeddedFleet(bus: Buckets): Promise<boolean> {
+  const bucket = await bus.bucket(BUCKETS.resources);
+  for (const kind of RESOURCE_KINDS) if ((await bucket.snapshot(kindFilter(kind), () => {})).entries > 0) return true;
+  return false;
+}
+
+/** Claims a fleet that has no resources yet for an operator's store. @returns the active store */
+export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
+  const active = await readActiveStore(bus);
+  if (active !== undefined || own.namespace === undefined) return active ?? {};
+  const bucket = await bus.bucket(BUCKETS.resources);
+  const claimed = await hasEmbeddedFleet(bus) ? {} : own;
+  return (await bucket.create(KEY, encode(claimed))).ok ? claimed : await claimStore(bus, own);
+}
+
+/** Hands the fleet over to another store's operators. */
+export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
+  const bucket = await bus.bucket(BUCKETS.resources);
+  // What was deleted in a cluster while the fleet was elsewhere says nothing about the fleet.
+  for (const key of [...LEDGER_KINDS.map(positionKey), WITNESS_KEY]) await bucket.delete(key);
+  await bucket.put(KEY, encode(store));
 }

@@ -14,7 +14,9 @@ import {
   splitSystemUpgradeKey,
   systemUpgradeFilter,
 } from "../../contracts/buckets.ts";
-import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import type { Decoder } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { deviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { historyFilter, type RolloutHistoryRecord, rolloutHistoryRecord } from "../../contracts/history.ts";
@@ -27,35 +29,27 @@ import {
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
-import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, BucketUsage, Bus, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import type {
-  DeploymentOnDevice,
-  DeploymentScope,
-  History,
-  Listing,
-  Reported,
-  SystemUpgradeOnDevice,
-  TaskHistory,
-  TaskOnDevices,
-  TaskTargetDocuments,
+import {
+  decodeEntry,
+  type DeploymentOnDevice,
+  type DeploymentScope,
+  type DeviceReport,
+  type History,
+  type LeftOutDevice,
+  type Listing,
+  reportedValue,
+  type SystemUpgradeOnDevice,
+  type TaskHistory,
+  type TaskOnDevices,
+  type TaskPlan,
+  type TaskTargetDocuments,
 } from "../fleet_access.ts";
-import { loadLeftOut, loadManifest, loadPlan, type TaskPlan } from "../tasks/plan.ts";
-import type { LeftOutDevice } from "../tasks/targets.ts";
+import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
 /** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
-
-export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
-  if (entry === null || entry === undefined) return { kind: "absent" };
-  const { receivedAtMs } = entry;
-  try {
-    return { kind: "value", value: decodeBytes(decoder, entry.value, maxBytes), receivedAtMs };
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    return { kind: "unreadable", problem: error.message, receivedAtMs };
-  }
-}
 
 export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, number>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
@@ -221,4 +215,29 @@ export async function readBucketUsage(space: BucketSpace | undefined): Promise<L
 
 function allKeys(first: ReadonlyMap<string, unknown>, second: ReadonlyMap<string, unknown>): string[] {
   return [...new Set([...first.keys(), ...second.keys()])];
+}
+
+type Deployments = DeviceReport["deployments"];
+
+/** Keeps only the few facts of each document, since a large fleet has hundreds of thousands. */
+export async function readDeviceReports(bus: Bus): Promise<Listing<Map<string, DeviceReport>>> {
+  const found = new Map<string, DeviceReport & { deployments: Deployments }>();
+  await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
+    const info = reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)));
+    if (entry.deleted || info === undefined) return void found.delete(entry.key);
+    const { agentVersion, arch, form, hold, updater, workloads } = info;
+    const { capabilities, version: updaterVersion } = updater ?? {};
+    const status = defined({ agentVersion, arch, form, updaterVersion, capabilities, workloads, localHold: hold });
+    found.set(entry.key, { status, deployments: [], receivedAtMs: entry.receivedAtMs });
+  });
+  await (await bus.bucket(BUCKETS.deploymentStatus)).snapshot("*.*", (entry) => {
+    const [deviceId = "", uid = ""] = entry.key.split(".");
+    const report = found.get(deviceId);
+    if (report === undefined) return;
+    const status = decodeEntry(entry, deploymentStatus, documentMaxBytes(BUCKETS.deploymentStatus));
+    const { generation, name } = reportedValue(status) ?? {};
+    const others = report.deployments.filter((one) => one.uid !== uid);
+    report.deployments = entry.deleted || name === undefined ? others : [...others, { uid, name, generation }];
+  });
+  return { found };
 }

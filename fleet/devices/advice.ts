@@ -13,7 +13,7 @@ import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
-import { fullDisks, isClockWrong } from "../vitals.ts";
+import { fullDisks, isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
 import type { DeviceDetails } from "./sections.ts";
 

@@ -8,9 +8,8 @@ import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrad
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type ConditionInput, nextConditions } from "../conditions.ts";
-import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
-import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "./liveness.ts";
 import {
   type AttemptContent,
   type AttemptDecision,
@@ -26,9 +25,15 @@ import {
 } from "../releases/attempt.ts";
 import type { Gate } from "../rollout/rollout.ts";
 import { sameJson } from "../same_json.ts";
-import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import { type FailureMemory, nextFailures, withEarlierFailures } from "./failures.ts";
-import { repairReportDueMs, withReplacedAgent } from "./repairs.ts";
+import {
+  type FailureMemory,
+  nextFailures,
+  repairReportDueMs,
+  withEarlierFailures,
+  withReplacedAgent,
+} from "./failures.ts";
+import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
+import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "./liveness.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals, type VitalsStatus } from "./vitals.ts";
 

@@ -2,13 +2,15 @@
  * Remembers what has failed on a device, so that it is not retried while a release still offers it.
  *
  * A binary that was fetched and then failed stays failed whatever its URL: only another version, other bytes or a
- * higher revision count as new. If the fetch itself failed, another URL counts as new too.
+ * higher revision count as new. If the fetch itself failed, another URL counts as new too. An agent that root has
+ * replaced with `fleet-updater repair --select` counts as failed, so that the operator does not send it back.
  *
  * @module
  */
 import { type AgentRelease, candidateIdentity, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
 import type { AgentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
+import type { DeviceInfo } from "../../contracts/device.ts";
 import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
 import {
@@ -17,6 +19,7 @@ import {
   HISTORY_ERROR_MAX_CHARS,
   NOT_RETRIED_MAX,
 } from "../../contracts/limits.ts";
+import { type DesiredRelease, DEVICE_INFO_SETTLE_MS, releaseTarget } from "../releases/attempt.ts";
 
 /** The failures recorded in a device's status. */
 export interface FailureMemory {
@@ -124,4 +127,42 @@ export function withEarlierFailures(
     return isWanted && status.desiredReason === "Failed" ? { ...failure, blocking: true } : failure;
   });
   return { ...status, earlierFailures };
+}
+
+interface RepairFacts {
+  readonly nowMs: number;
+  readonly device: { readonly status?: DeviceStatus | undefined };
+  readonly info: Pick<DeviceInfo, "arch" | "form" | "step"> & { readonly receivedAtMs: number } | null;
+  readonly upgrade: FailureReport & Pick<AgentUpgradeStatus, "attemptId" | "failureClass"> | null;
+}
+
+/**
+ * Until when a device that was up to date gets no attempt; null if it may get one. A starting agent reports its version
+ * before its transaction, so for a moment a repaired device looks like a reflashed one.
+ */
+export function repairReportDueMs({ device, info, nowMs }: RepairFacts): number | null {
+  if (device.status?.desiredReason !== "UpToDate" || info === null || info.step === "ready") return null;
+  const dueMs = info.receivedAtMs + DEVICE_INFO_SETTLE_MS;
+  return nowMs < dueMs ? dueMs : null;
+}
+
+/**
+ * Counts a replaced agent as a failure of the release that offers its bytes now. The report itself may name an earlier
+ * revision, or none. This happens once, when the report is new, so that `release retry` still works.
+ */
+export function withReplacedAgent(
+  failures: FailureMemory,
+  { device, info, upgrade }: RepairFacts,
+  desired: DesiredRelease | null,
+  releases: Iterable<AgentRelease>,
+): FailureMemory {
+  if (upgrade?.reason !== "RepairRequested" || upgrade.failureClass !== "version") return failures;
+  const known = device.status?.upgrade;
+  if (known?.attemptId === upgrade.attemptId && known?.reason === upgrade.reason) return failures;
+  if (desired?.kind !== "release" || info === null) return failures;
+  const { revision, version } = desired.release.spec;
+  const target = releaseTarget(desired.release, info.arch, info.form);
+  if (target === undefined || version !== upgrade.targetVersion) return failures;
+  if (target.artifact.sha256 !== upgrade.artifactSha256) return failures;
+  return nextFailures(failures, { ...upgrade, phase: "failed", releaseIdentity: target.identity }, revision, releases);
 }

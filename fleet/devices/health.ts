@@ -9,10 +9,9 @@ import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrad
 import type { DeferReason } from "../../contracts/device_blockers.ts";
 import type { Device, DeviceStatus, Liveness } from "../../contracts/device_resource.ts";
 import type { Condition } from "../../contracts/resource.ts";
-import type { ConditionType } from "../conditions.ts";
+import { conditionOf, type ConditionType } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { DesiredReason } from "../releases/attempt.ts";
-import { conditionOf, type FindingCode } from "../status/finding.ts";
 
 /** One fault tends to show as several of these, so a device is reported for the first alone. */
 const SYMPTOMS = [
@@ -41,7 +40,7 @@ export const DEVICE_PROBLEMS = [
   "DevicesUngrouped",
   "LoginInClear",
   "UnknownState",
-] as const satisfies readonly FindingCode[];
+] as const;
 export type DeviceProblemCode = (typeof DEVICE_PROBLEMS)[number];
 
 export interface DeviceProblem {

@@ -1,13 +1,29 @@
 /**
- * Reduces what an agent reports about its health to the few facts that its status shows. Figures such as free bytes are
- * left out, because they change with every heartbeat.
+ * When the figures in a heartbeat are a problem; the operator and `describe` judge them alike. A status shows only the
+ * verdicts, because figures such as free bytes change with every heartbeat.
  *
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { AGENT_STEADY_AFTER_MS, fullDisks, isClockWrong, RESTARTS_IN_A_ROW_MIN } from "../vitals.ts";
+import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+
+/** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */
+export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
+/** Restarts of one version, with no steady run between them, that make a loop. An installation and a reboot are fewer. */
+export const RESTARTS_IN_A_ROW_MIN = 4;
+
+/** Sorted mount points. Boot partitions are small by design, and a system upgrade checks them itself. */
+export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
+  return Object.entries(freeBytes)
+    .filter(([mount, free]) => free < INSTALL_RESERVE_BYTES && !mount.startsWith("/boot"))
+    .map(([mount]) => mount).sort();
+}
+
+export function isClockWrong({ clockSkewMs = 0 }: Heartbeat["vitals"]): boolean {
+  return Math.abs(clockSkewMs) > CLOCK_SKEW_MAX_MS;
+}
 
 /** A heartbeat, and when the broker received it. */
 export interface HeartbeatReport {

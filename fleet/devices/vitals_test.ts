@@ -5,8 +5,7 @@ import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits
 import { type DeviceBucket, FleetCache, holdDocument } from "../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
-import { AGENT_STEADY_AFTER_MS } from "../vitals.ts";
-import { heartbeatFacts, nextVitals } from "./vitals.ts";
+import { AGENT_STEADY_AFTER_MS, heartbeatFacts, nextVitals } from "./vitals.ts";
 
 function beat(changes: Partial<Heartbeat>) {
   return { ...heartbeatFacts(sampleHeartbeat("d1", changes)), receivedAtMs: FLEET_NOW_MS };

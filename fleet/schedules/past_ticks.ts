@@ -11,10 +11,9 @@ import type { TaskRun } from "../../contracts/task_run.ts";
 import { SKIP_REASONS, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { decodeEntry } from "../access/read_buckets.ts";
-import { type PastTicks, reportedValue } from "../fleet_access.ts";
-import { sameJson } from "../same_json.ts";
+import { decodeEntry, type PastTicks, reportedValue } from "../fleet_access.ts";
 import type { ResourceStore } from "../resource_store.ts";
+import { sameJson } from "../same_json.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 
 /** Two tokens, because a key of one token is a run's. */

@@ -4,8 +4,8 @@
  * @module
  */
 import { shell } from "../../lib/shell_command.ts";
-import { storeName } from "../access/active_store.ts";
-import type { ControlPlane, Missing } from "../access/alarms.ts";
+import { storeName } from "../access/open_store.ts";
+import type { ControlPlane, Missing } from "../alarms.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";

@@ -4,7 +4,6 @@
  *
  * @module
  */
-import type { Condition } from "../../contracts/resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { counted } from "../display/format.ts";
 import type { Tally } from "./tally.ts";
@@ -81,13 +80,6 @@ export interface Finding {
 /** Zero stands for an unknown time. */
 export function instantOf(atMs: number | undefined): string | undefined {
   return atMs ? new Date(atMs).toISOString() : undefined;
-}
-
-export function conditionOf(
-  { status }: { readonly status?: { readonly conditions?: readonly Condition[] } },
-  type: string,
-): Condition | undefined {
-  return status?.conditions?.find((condition) => condition.type === type);
 }
 
 /** How many reasons a finding lists. Its command shows the rest. */

@@ -11,11 +11,12 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
-import type { ControlPlane } from "../access/alarms.ts";
-import { releaseOutcome } from "../rollout/history.ts";
+import type { ControlPlane } from "../alarms.ts";
+import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
 import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
-import { AffectedDevices } from "./affected_devices.ts";
-import { type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
+import { releaseOutcome } from "../rollout/history.ts";
+import { Timeline } from "../rollout/timeline.ts";
+import { NAMED_DEVICES_MAX } from "../tasks/run_state.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 import { type DeploymentTally, Tally } from "./tally.ts";
@@ -118,4 +119,55 @@ export class FleetView {
     this.#releaseTallies.set(status.desiredRelease, tally);
     tally.add(name, device, releaseOutcome(status, state), by);
   }
+}
+
+/** The devices that share a problem. A report shows the first few by name, and gets them without sorting the rest. */
+export class AffectedDevices {
+  readonly #problems = new Map<string, DeviceProblem>();
+  readonly #starts = new Timeline();
+  /** Undefined when they have to be searched for. */
+  #first: string[] | undefined;
+
+  /** @param by -1 takes back a call with the same arguments */
+  count(name: string, problem: DeviceProblem, by: 1 | -1): void {
+    if (problem.since !== undefined) this.#starts.add(Date.parse(problem.since), by);
+    if (by > 0) {
+      this.#problems.set(name, problem);
+      this.#first &&= withName(this.#first, name);
+    } else {
+      this.#problems.delete(name);
+      if (this.#first?.includes(name)) this.#first = undefined;
+    }
+  }
+
+  get size(): number {
+    return this.#problems.size;
+  }
+
+  get sinceMs(): number | undefined {
+    return this.#starts.firstMs;
+  }
+
+  /** Sorted by name. */
+  get first(): (DeviceProblem & { readonly name: string })[] {
+    this.#first ??= this.#problems.keys().reduce<string[]>(withName, []);
+    return this.#first.flatMap((name) => {
+      const problem = this.#problems.get(name);
+      return problem === undefined ? [] : { ...problem, name };
+    });
+  }
+
+  has(name: string): boolean {
+    return this.#problems.has(name);
+  }
+
+  /** In no particular order. */
+  names(): Iterable<string> {
+    return this.#problems.keys();
+  }
+}
+
+function withName(first: string[], name: string): string[] {
+  const last = first[NAMED_DEVICES_MAX - 1];
+  return last !== undefined && name > last ? first : [...first, name].sort().slice(0, NAMED_DEVICES_MAX);
 }

@@ -4,9 +4,10 @@
  * @module
  */
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import { counted, partialList } from "../display/format.ts";
 import { NAMED_DEVICES_MAX } from "../tasks/run_state.ts";
-import { conditionOf, type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
+import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { resourceProblem, subjectOf } from "./resource_health.ts";
 import { reportedRuns } from "./task_findings.ts";

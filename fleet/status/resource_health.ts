@@ -9,11 +9,11 @@ import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { Condition } from "../../contracts/resource.ts";
 import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
-import { CONDITION_REASONS } from "../conditions.ts";
-import { pendingCount, releaseState } from "../releases/kind.ts";
+import { CONDITION_REASONS, conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { KINDS } from "../kinds/registry.ts";
-import { conditionOf, type FindingCode } from "./finding.ts";
+import { pendingCount, releaseState } from "../releases/kind.ts";
+import type { FindingCode } from "./finding.ts";
 
 export type JudgedResource = AgentRelease | FleetDeployment | TaskRun | TaskSchedule;
 

@@ -7,12 +7,13 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab } from "../display/format.ts";
 import { effectiveHold, problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { someNames } from "../tasks/run_state.ts";
-import { conditionOf, failureLines, type Finding, instantOf } from "./finding.ts";
+import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { URGENT_DEVICES_MIN } from "./tally.ts";
 

@@ -6,10 +6,9 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { isHeld } from "../devices/health.ts";
-import { type Absence, absenceOf } from "../tasks/absence.ts";
-import type { TaskPlan } from "../tasks/plan.ts";
+import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { systemUpgrade } from "../tasks/system_upgrade.ts";
-import type { LeftOutDevice } from "../tasks/targets.ts";
+import { type Absence, absenceOf } from "../tasks/targets.ts";
 import { type CommonTrait, Tally } from "./tally.ts";
 
 /** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */

@@ -9,6 +9,8 @@ import { defined } from "../../contracts/defined.ts";
 import { FleetError, type FleetErrorOptions } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { annotations, API_VERSION, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { conditionsSection, type Description, metadataFields } from "../kind.ts";
 import { KINDS, qualifiedName } from "../kinds/registry.ts";
 import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../resource_store.ts";
 
@@ -112,4 +114,31 @@ export function readable<K extends ResourceKind>(resource: MaybeReadable<K>): Re
   if (!isUnreadable(resource)) return resource;
   const message = `Cannot read ${qualifiedName(resource.kind, resource.metadata.name)}: ${resource.problem}`;
   throw new UnreadableError(message, { code: "E_STORE_MALFORMED" }, resource);
+}
+
+export const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
+
+/** As it is stored, so that it can be corrected and applied. */
+export function storedDocument({ problem: _, ...document }: UnreadableResource): Omit<UnreadableResource, "problem"> {
+  return document;
+}
+
+export function describeUnreadable(resource: UnreadableResource, nowMs: number): Description {
+  const { kind, metadata, problem, status } = resource;
+  const { singular } = KINDS[kind];
+  return {
+    data: { [singular]: storedDocument(resource), state: "NotAccepted" },
+    blocks: [
+      { fields: [...metadataFields(metadata, nowMs), ["State", { text: "NotAccepted", tone: "bad" }]] },
+      conditionsSection(status?.conditions, nowMs),
+    ],
+    advice: [{
+      code: "NotAccepted",
+      problem: `It cannot be read: ${problem}. ${UNREADABLE_EFFECT}`,
+      steps: [
+        `see what is stored: ${shell`fleetctl get ${singular} ${metadata.name} -o yaml`}`,
+        "correct its manifest and apply it again",
+      ],
+    }],
+  };
 }

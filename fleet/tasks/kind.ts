@@ -17,7 +17,7 @@ import {
 } from "../display/blocks.ts";
 import { age, counted, instantWithAge, withDetail } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
-import { absenceOf } from "./absence.ts";
+import { absenceOf } from "./targets.ts";
 import { isRefusedCopy } from "./restored_runs.ts";
 import { someNames } from "./run_state.ts";
 import {

@@ -19,17 +19,12 @@ import {
   type TaskRun,
 } from "../../contracts/task_run.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
+import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { workloadOf } from "./registry.ts";
-import type { LeftOutDevice, RunTargets } from "./targets.ts";
+import type { RunTargets } from "./targets.ts";
 
 /** Chunks of a plan that are read or written at a time: enough to hide round trips, few enough to hold in memory. */
 export const PLAN_CHUNKS_AT_ONCE = 8;
-
-export interface TaskPlan {
-  readonly manifest: TaskPlanManifest;
-  readonly canaries: readonly string[];
-  readonly others: readonly string[];
-}
 
 interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;

@@ -3,17 +3,10 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/limits.ts";
 import { taskLeftOut, taskPlanManifest } from "../../contracts/task_run.ts";
-import { taskRun } from "../../testing/samples/task_samples.ts";
 import { runId } from "../../testing/samples/task_documents.ts";
-import {
-  leftOutDevices,
-  leftOutDocuments,
-  type PlanDocuments,
-  planDocuments,
-  PlanReader,
-  type TaskPlan,
-} from "./plan.ts";
-import type { LeftOutDevice } from "./targets.ts";
+import { taskRun } from "../../testing/samples/task_samples.ts";
+import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
+import { leftOutDevices, leftOutDocuments, type PlanDocuments, planDocuments, PlanReader } from "./plan.ts";
 
 function pure(name: string, fn: () => void): void {
   Deno.test({ name, permissions: "none", fn });

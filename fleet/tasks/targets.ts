@@ -3,8 +3,11 @@
  *
  * @module
  */
+import type { Device } from "../../contracts/device_resource.ts";
 import { place } from "../../contracts/placement.ts";
 import { CANARY_LABEL, CANARY_VALUE, type LeftOutReason, type TaskRunSpec } from "../../contracts/task_run.ts";
+import { whyLeftAlone } from "../devices/holds.ts";
+import type { LeftOutDevice } from "../fleet_access.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
@@ -29,14 +32,6 @@ type TargetRole =
   | LeftOutReason
   /** The device does not match. */
   | "unplaced";
-
-/** A device that matches but is not a target. */
-export interface LeftOutDevice {
-  readonly id: string;
-  readonly isCanary: boolean;
-  /** One of `LEFT_OUT_REASONS`, or a reason added by a newer operator. */
-  readonly reason: string;
-}
 
 /** Each list is sorted by id, so that every planner produces the same plan for the same fleet. */
 export interface RunTargets {
@@ -149,4 +144,16 @@ export function taskTargetState<Status>(
   }
   if (result.kind === "accepted") return "running";
   return result.isLate ? "late" : result.kind;
+}
+
+/** Why a run cannot expect an answer from one of its targets. */
+export type Absence = "offline" | "on hold" | "retired" | "deleted";
+
+/** Undefined if the device is there to do its work. */
+export function absenceOf(device: Device | null | undefined, nowMs: number): Absence | undefined {
+  if (!device) return "deleted";
+  const leftAlone = whyLeftAlone(device, nowMs);
+  if (leftAlone === "Retired") return "retired";
+  if (device.status?.liveness !== "Online") return "offline";
+  return leftAlone && "on hold";
 }

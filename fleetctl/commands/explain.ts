@@ -6,8 +6,7 @@
 import type { Command } from "commander";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import type { Schema } from "../../contracts/schema.ts";
-import { constraintsOf } from "../../fleet/display/constraints.ts";
-import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
+import { constraintsOf, resourceSchema } from "../../fleet/kinds/resource_schema.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { kindOf, suggestion, withoutApiGroup } from "../arguments.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";

@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { activateStore } from "../../fleet/access/active_store.ts";
+import { activateStore } from "../../fleet/access/open_store.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";

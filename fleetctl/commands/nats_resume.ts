@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { recordRestore } from "../../fleet/schedules/past_ticks.ts";
-import { readActiveStore, storeName } from "../../fleet/access/active_store.ts";
+import { readActiveStore, storeName } from "../../fleet/access/open_store.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
 import { NatsBus } from "../../lib/bus/nats_bus.ts";
 import { endRestoreHold, restoreHoldSince } from "../../lib/bus/restore_hold.ts";

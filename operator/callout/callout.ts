@@ -16,10 +16,9 @@ import type { Logger } from "../../lib/log.ts";
 import { counter, gauge } from "../metrics/exposition.ts";
 import { listen, type Monitored } from "../metrics/listener.ts";
 import type { CalloutConfig } from "./config.ts";
-import { fetchKeySet, IssuerKeys } from "./issuer_keys.ts";
+import { fetchKeySet, IssuerKeys, saveKeys } from "./issuer_keys.ts";
 import { LOGIN_SUBJECT, type LoginRequest, openRequest, sealAnswer, SERVER_KEY_HEADER } from "./login_protocol.ts";
 import { LoginQueue, type Waiting } from "./login_queue.ts";
-import { saveKeys } from "./saved_keys.ts";
 import { verifyToken } from "./verify_token.ts";
 
 /** Longest pause between a callout's connection attempts, in ms: no device can log in before it is back. */

@@ -13,9 +13,8 @@ import { boundsDecoder } from "../../lib/config/bounds.ts";
 import { ConfigError, readConfig, readSecretFile, requireSecrets } from "../../lib/config/read_config.ts";
 import { LOG_LEVELS } from "../../lib/log.ts";
 import { listenerSettings } from "../metrics/listener.ts";
-import type { KeySet } from "./issuer_keys.ts";
+import { type KeySet, readSavedKeys } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
-import { readSavedKeys } from "./saved_keys.ts";
 
 /** Age at which the callout drops a waiting request, in ms: its answer would reach the server too late. */
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;

@@ -1,14 +1,18 @@
 /**
- * Raises, repeats and ends an operator's alarms.
+ * What an operator tells `fleetctl status`: its alarms, and the operators' shared heartbeat, which shows even in an
+ * idle fleet that all have stopped.
  *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import { ALARM_REPEAT_MS, alarmKey, type AlarmOf, type Alarms, type AlarmTopic } from "../../fleet/access/alarms.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { OPERATOR_HEARTBEAT_KEY } from "../../contracts/history.ts";
+import { OPERATOR_HEARTBEAT_MS } from "../../contracts/limits.ts";
+import { ALARM_REPEAT_MS, alarmKey, type AlarmOf, type Alarms, type AlarmTopic } from "../../fleet/alarms.ts";
 import { pause } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import type { OperatorContext } from "../controller/context.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
 /** Returns the alarm that is due now, if any. If it throws a `FleetError`, the previous answer stands. */
@@ -45,4 +49,21 @@ export async function keepAlarm<T extends AlarmTopic>(
 /** The connection keeper logs outages. */
 export function ignoreOutage(error: unknown): undefined {
   if (!isFleetError(error)) throw error;
+}
+
+/** Runs until the signal aborts. It pauses first, so that an operator that keeps crashing does not look alive. */
+export async function sendHeartbeats(
+  { bucket, clock, log }: Pick<OperatorContext, "bucket" | "clock" | "log">,
+  isCurrent: () => boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  while (!signal.aborted) {
+    await pause(clock, OPERATOR_HEARTBEAT_MS, signal);
+    if (signal.aborted || !isCurrent()) continue;
+    try {
+      await (await bucket(BUCKETS.taskHistory)).put(OPERATOR_HEARTBEAT_KEY, documentBytes({}));
+    } catch (error) {
+      log.state("heartbeat", "cannot write the operator's heartbeat", { error: errorText(error) }, "warn");
+    }
+  }
 }

@@ -8,13 +8,14 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
-import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/access/alarms.ts";
+import { ALARM_NAMES_MAX, type AlarmOf, type Missing } from "../../fleet/alarms.ts";
 import { isLost } from "../../fleet/access/control_plane.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../fleet/devices/advice.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { ServerStorageError } from "../../lib/bus/bus_error.ts";
 import type { Bus, ServerFacts } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { type Check, ignoreOutage } from "./alarms.ts";
@@ -34,10 +35,8 @@ const REPLICA_BEHIND_AFTER_MS = 60_000;
 /** The lag that a healthy replica of a busy bucket may show at any instant, in entries of its log. */
 const REPLICA_LAG_ORDINARY = 1_000;
 
-/** How many devices the search for lost resources looks at before it lets other work run: about 2 ms. */
-const SCAN_SLICE_DEVICES = 2_000;
-
-const instantOf = (atMs: number) => new Date(atMs).toISOString();
+/** How long the search for lost resources runs before it lets other work run. */
+const SCAN_SLICE_MS = 2;
 
 /** NATS does not report its free space, so this writes. */
 export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk"> {
@@ -66,7 +65,9 @@ export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk">
   return async () => {
     if (clock.monotonicMs() < dueMs) return undefined;
     const problem = await probe();
-    if (problem !== undefined) return { problem: bounded(problem), since: since ??= instantOf(clock.nowMs()) };
+    if (problem !== undefined) {
+      return { problem: bounded(problem), since: since ??= new Date(clock.nowMs()).toISOString() };
+    }
     [dueMs, unanswered, since] = [clock.monotonicMs() + DISK_PROBE_INTERVAL_MS, 0, undefined];
     return undefined;
   };
@@ -88,7 +89,7 @@ export function certificateCheck(
       onExpiry(first?.[1]);
     }
     if (first === undefined || first[1] - clock.nowMs() >= CREDENTIALS_EXPIRY_WARNING_MS) return undefined;
-    return { server: bounded(first[0], SHORT_TEXT_MAX_CHARS), expiresAt: instantOf(first[1]) };
+    return { server: bounded(first[0], SHORT_TEXT_MAX_CHARS), expiresAt: new Date(first[1]).toISOString() };
   };
 }
 
@@ -126,7 +127,7 @@ export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Cloc
       const shown = bounded(name, SHORT_TEXT_MAX_CHARS);
       if (found.some((server) => server.name === shown)) continue;
       const buckets = lasting.filter((each) => each.name === name && each.isOffline === isOffline).length;
-      found.push({ name: shown, isOffline, bucket, buckets, since: instantOf(sinceMs) });
+      found.push({ name: shown, isOffline, bucket, buckets, since: new Date(sinceMs).toISOString() });
     }
     return found.length === 0 ? undefined : { servers: found.slice(0, ALARM_NAMES_MAX) };
   };
@@ -160,9 +161,9 @@ async function suspects(
   const devices = new Set(fleet.lost.keys());
   const names = new Set<string | null | undefined>();
   const hasNone = Iterator.from(cache.deployments).next().done;
-  let scanned = 0;
+  const slice = new EventLoopSlice(SCAN_SLICE_MS);
   for (const id of cache.deviceIds) {
-    if (++scanned % SCAN_SLICE_DEVICES === 0) await new Promise((resolve) => setTimeout(resolve));
+    if (slice.isOver) await slice.renew();
     const { entries, generation } = cache.held(id);
     const record = fleet.device(id);
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);

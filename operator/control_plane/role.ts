@@ -1,19 +1,19 @@
 /**
- * Decides whether an operator works or stands by. It works only on the fleet's store, and with the fleet's settings.
+ * Decides whether an operator works, stands by or is on hold. It works only on the fleet's store, and with the fleet's
+ * settings. From `fleetctl nats restore` until `fleetctl nats resume` it only observes, because restored resources may
+ * ask for a release that has been withdrawn since.
  *
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { isFleetError } from "../../contracts/errors.ts";
-import {
-  claimStore,
-  holderOfFleet,
-  readActiveStore,
-  type StoreId,
-  storeName,
-} from "../../fleet/access/active_store.ts";
-import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { claimStore, holderOfFleet, readActiveStore, type StoreId, storeName } from "../../fleet/access/open_store.ts";
+import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
+import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
+
+/** How often an operator that a restore holds back checks whether it may resume, in ms. Someone is waiting for it. */
+const RESTORE_HOLD_POLL_MS = 2_000;
 
 export interface Role {
   /** Undefined for an operator that works. */
@@ -65,4 +65,42 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
       return await hasMoved() || (await readSettings(bus)).revision !== recorded.revision || claim.prevails(recorded);
     },
   };
+}
+
+/**
+ * For an operator that is not on hold. It ensures the buckets after each reconnect before it writes again, so it notices
+ * here that it has reconnected to a restored server.
+ */
+export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
+  return {
+    space: admin.space,
+    restoreHold: () => admin.restoreHold(),
+    async ensureBuckets(...buckets) {
+      if (await admin.restoreHold() === "none") return await admin.ensureBuckets(...buckets);
+      onHold();
+      throw new FleetError("Cannot write: NATS was restored from a backup", { code: "E_STATE" });
+    },
+  };
+}
+
+/**
+ * Returns once the hold has changed or the signal has aborted.
+ *
+ * @param ensureBuckets A restarted server loses the heartbeat bucket, without which no agent becomes ready
+ */
+export async function waitOutHold(
+  admin: BusAdmin,
+  hold: RestoreHold,
+  ensureBuckets: () => Promise<void>,
+  signal: AbortSignal,
+): Promise<void> {
+  while (!signal.aborted) {
+    try {
+      if (await admin.restoreHold() !== hold) return;
+      if (hold === "restored") await ensureBuckets();
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+    }
+    await systemClock.sleep(RESTORE_HOLD_POLL_MS, signal).catch(() => {});
+  }
 }

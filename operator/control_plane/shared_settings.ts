@@ -9,10 +9,9 @@ import { type Decoded, integer, object } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { shortText } from "../../contracts/formats.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/limits.ts";
-import { decodeEntry } from "../../fleet/access/read_buckets.ts";
-import { reportedValue } from "../../fleet/fleet_access.ts";
+import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
+import { decodeEntry, reportedValue } from "../../fleet/fleet_access.ts";
 import type { Bus } from "../../lib/bus/port.ts";
-import type { OperatorConfig } from "../config.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
 type Buckets = Pick<Bus, "bucket">;
@@ -60,7 +59,10 @@ export class SettingsClaim {
   #seenAnswer: number | undefined;
 
   constructor(
-    { bounds, fleetSize, groups, replicas }: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "replicas">,
+    { bounds, fleetSize, groups, replicas }: Pick<SharedSettings, "fleetSize" | "replicas"> & {
+      readonly bounds: LivenessBounds;
+      readonly groups: { readonly source: string };
+    },
   ) {
     this.own = {
       "groups.source": groups.source,

@@ -7,7 +7,7 @@
 import type { Condition, ResourceKind } from "../../contracts/resource.ts";
 import { isTerminalRun, type TaskRunStatus } from "../../contracts/task_run.ts";
 import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/conditions.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { getOrSalvage, isUnreadable, remainsOf } from "../../fleet/stores/unreadable.ts";
 import type { OperatorContext, Queue } from "./context.ts";

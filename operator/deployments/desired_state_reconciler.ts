@@ -31,7 +31,7 @@ import type { DeploymentCache, HeldEntry } from "../cache/deployment_cache.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/group_source.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { RecentReads } from "../controller/recent_reads.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";

@@ -6,15 +6,16 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
-import { isTerminalRun } from "../../contracts/task_run.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import { effectiveHold } from "../../fleet/releases/kind.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
+import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
-import type { Tasks } from "../tasks/tasks.ts";
 import { gauge, type Sample } from "./exposition.ts";
 
 export interface FleetState {
@@ -22,7 +23,11 @@ export interface FleetState {
   readonly nowMs: number;
   readonly fleet: FleetCache;
   readonly deployments: Pick<DeploymentCache, "counts" | "deployments">;
-  readonly tasks: Pick<Tasks, "absentCanaries" | "notBack" | "runs">;
+  readonly tasks: {
+    readonly runs: ReadonlyMap<string, TaskRun>;
+    notBack(runId: string, nowMs: number): number;
+    absentCanaries(runId: string, nowMs: number): number;
+  };
   readonly schedules: ReadonlyMap<string, TaskSchedule>;
   /** How many stored resources cannot be decoded. */
   readonly unreadable: number;
@@ -30,7 +35,7 @@ export interface FleetState {
 }
 
 export function fleetGauges(state: FleetState): string[] {
-  return [devices, releases, deployments, runs, schedules, buckets].flatMap((gauges) => gauges(state));
+  return [devices, releases, deployments, runs, schedules, buckets, health].flatMap((gauges) => gauges(state));
 }
 
 function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
@@ -176,4 +181,37 @@ function withReason(labels: Sample[0], problem: { readonly reason?: string } | u
 
 function seconds(at: string | number | undefined): number | undefined {
   return at === undefined ? undefined : new Date(at).getTime() / 1_000;
+}
+
+/** The devices and resources that are not known to be healthy, under the codes of the findings that report them. */
+function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: FleetState): string[] {
+  const counts = fleet.fleetCounts;
+  const runs = reportedRuns(tasks, nowMs);
+  const resources = [
+    ...fleet.releases,
+    ...Array.from(deployments.deployments, ({ resource }) => resource),
+    ...schedules.values(),
+    ...runs,
+  ];
+  const unhealthy = resources.flatMap((resource): Sample[] => {
+    const finding = resourceProblem(resource)?.code;
+    // A run's status does not say which devices it left out, so any that are on hold are taken to be among them.
+    const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
+      (resource.status?.incapable ?? 0) <= counts.held;
+    return finding === undefined || isExcused ? [] : [[{ resource: subjectOf(resource), finding }, 1]];
+  });
+  return [
+    gauge("unhealthy_devices", "Devices that are not known to be healthy, by the finding that reports them.", [
+      ...DEVICE_PROBLEMS.map((finding): Sample => [{ finding }, counts.withProblem(finding)]),
+      [{ finding: "UpgradesStalled" }, counts.stalledUpgrades(nowMs)],
+    ]),
+    gauge("unhealthy_resource", "1 for a resource that is not known to be healthy.", unhealthy),
+    gauge("unreadable_resources", "Stored resources that this operator cannot decode.", unreadable),
+    gauge(
+      "run_unavailable_canaries",
+      "Canaries that an active run waits for, and that are offline, on hold, retired or deleted.",
+      runs.filter(({ status }) => status?.phase === "Running")
+        .map(({ metadata: { name, uid } }) => [{ run: name }, tasks.absentCanaries(uid, nowMs)]),
+    ),
+  ];
 }

@@ -4,13 +4,12 @@
  * @module
  */
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
-import type { Alarms } from "../../fleet/access/alarms.ts";
+import type { Alarms } from "../../fleet/alarms.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { WorkQueue } from "../runtime/work_queue.ts";
 import type { Durations } from "./durations.ts";
 import { gauge } from "./exposition.ts";
 import { fleetGauges, type FleetState } from "./fleet_gauges.ts";
-import { healthGauges } from "./health_gauges.ts";
 import type { Monitored } from "./listener.ts";
 
 export interface OperatorState extends FleetState {
@@ -67,7 +66,7 @@ export class Monitor implements Monitored {
       ...this.#controlPlaneGauges(),
       state?.durations.render() ?? "",
       // Partial or outdated counts would spoil those of the other operators in every aggregation.
-      ...state?.current ? [...fleetGauges(state), ...healthGauges(state)] : [],
+      ...state?.current ? fleetGauges(state) : [],
     ].join("");
   }
 

@@ -22,7 +22,7 @@ import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
-import { RecentReads } from "../controller/recent_reads.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { type DeviceAccess, RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
 import type { ReleaseHistory } from "./history.ts";

@@ -22,7 +22,7 @@ import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { RecentReads } from "../controller/recent_reads.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";

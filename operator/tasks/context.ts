@@ -1,8 +1,9 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { loadPlan, type TaskPlan } from "../../fleet/tasks/plan.ts";
+import type { TaskPlan } from "../../fleet/fleet_access.ts";
+import { loadPlan } from "../../fleet/tasks/plan.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
-import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { OperatorContext } from "../controller/context.ts";
+import type { WatchedTime } from "../runtime/connection_keeper.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
 
 /** Shared by everything in this folder. */

@@ -6,7 +6,7 @@
  */
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { activeHolds, holdText, holdWaitMs, isOnHold } from "../../fleet/devices/holds.ts";
-import type { TaskPlan } from "../../fleet/tasks/plan.ts";
+import type { TaskPlan } from "../../fleet/fleet_access.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import type { Wave } from "../../fleet/tasks/run_state.ts";
 import { type AttemptKey, attemptKey } from "../../fleet/tasks/workload.ts";

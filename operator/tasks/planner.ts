@@ -6,26 +6,27 @@
  *
  * @module
  */
-import { BUCKETS, runKey } from "../../contracts/buckets.ts";
+import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
+import { object, optional } from "../../contracts/codec.ts";
 import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { instant, resourceName, uuid } from "../../contracts/formats.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
+import { decodeEntry, type LeftOutDevice, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
 import {
   leftOutDocuments,
   PLAN_CHUNKS_AT_ONCE,
   type PlanChunkDocument,
   planDocuments,
-  type TaskPlan,
 } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
-import { whyNotToStart } from "../../fleet/tasks/restored_runs.ts";
+import { type RunOrigins, whyNotToStart } from "../../fleet/tasks/restored_runs.ts";
 import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
-import { type LeftOutDevice, missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
+import { missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
-import { runOrigins } from "./origins.ts";
 import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
 
 /** Polling interval while planning waits for updaters to report their capabilities, in ms. */
@@ -202,4 +203,41 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
       return `no authorized device with the capability ${workloadOf(spec).capability} matches` +
         (leftOut.length === 0 ? "" : `; left out: ${listed(leftOut)}`);
   }
+}
+
+/** What a history record and a plan's manifest have in common. Only the manifest has `runCreatedAt`. */
+const trace = object({ runId: uuid, name: resourceName, createdAt: instant, runCreatedAt: optional(instant) });
+
+/** Reads where a run comes from, before it gets a plan. */
+function runOrigins(
+  { bucket, fleet, store }: Pick<TaskContext, "bucket" | "fleet" | "store">,
+  { metadata }: TaskRun,
+): RunOrigins {
+  return {
+    async schedule(uid) {
+      const listed = (await store.list("TaskSchedule")).find((schedule) => schedule.metadata.uid === uid);
+      // A list may come from a replica that has not seen the claim yet.
+      return listed === undefined ? null : await store.get("TaskSchedule", listed.metadata.name);
+    },
+    storeFilledAt() {
+      if (store.namespace === undefined) return undefined;
+      let oldest: string | undefined;
+      for (const id of fleet.deviceIds) {
+        const createdAt = fleet.device(id)?.device?.metadata.creationTimestamp;
+        if (createdAt !== undefined && (oldest === undefined || createdAt < oldest)) oldest = createdAt;
+      }
+      return oldest;
+    },
+    async namesakeCreatedAt() {
+      const times: string[] = [];
+      // A run that was active when its cluster was lost has a plan, but no record yet.
+      for (const name of [BUCKETS.taskHistory, BUCKETS.taskPlan]) {
+        await (await bucket(name)).snapshot("*", (entry) => {
+          const run = reportedValue(decodeEntry(entry, trace, documentMaxBytes(name)));
+          if (run?.name === metadata.name && run.runId !== metadata.uid) times.push(run.runCreatedAt ?? run.createdAt);
+        });
+      }
+      return times.sort().at(-1);
+    },
+  };
 }

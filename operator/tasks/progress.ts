@@ -5,9 +5,9 @@
  */
 import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
+import type { TaskPlan } from "../../fleet/fleet_access.ts";
 import type { Outcomes } from "../../fleet/rollout/outcomes.ts";
 import { Timeline } from "../../fleet/rollout/timeline.ts";
-import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
   attemptKey,

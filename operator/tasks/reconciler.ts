@@ -10,9 +10,8 @@ import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import { joined } from "../../fleet/display/format.ts";
+import type { TaskPlan } from "../../fleet/fleet_access.ts";
 import type { StoreWrite } from "../../fleet/resource_store.ts";
-import { absenceOf } from "../../fleet/tasks/absence.ts";
-import type { TaskPlan } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import {
   decideRun,
@@ -25,6 +24,7 @@ import {
   type Wave,
   type WaveCounts,
 } from "../../fleet/tasks/run_state.ts";
+import { absenceOf } from "../../fleet/tasks/targets.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { wasObserved } from "../runtime/observe.ts";

@@ -7,7 +7,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import { REBOOT_OVERDUE_MS } from "../../fleet/status/run_tally.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
-import { absenceOf } from "../../fleet/tasks/absence.ts";
+import { absenceOf } from "../../fleet/tasks/targets.ts";
 import { TASK_WORKLOADS } from "../../fleet/tasks/registry.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";

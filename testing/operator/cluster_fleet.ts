@@ -5,8 +5,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
-import { claimStore } from "../../fleet/access/active_store.ts";
-import { openStore } from "../../fleet/access/open_store.ts";
+import { claimStore, openStore } from "../../fleet/access/open_store.ts";
 import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
 import { KubernetesStore } from "../../fleet/stores/kubernetes/store.ts";
 import { openFleet } from "../../fleetctl/connection/open_fleet.ts";

@@ -6,7 +6,7 @@
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { SystemUpgradePhase } from "../../contracts/system_upgrade.ts";
-import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/access/alarms.ts";
+import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/alarms.ts";
 import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";

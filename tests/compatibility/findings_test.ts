@@ -1,6 +1,6 @@
 /** What today's operator and `fleetctl status` can tell about an agent of an earlier release. */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/vitals.ts";
+import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, until } from "./mixed_fleet.ts";
 

@@ -3,7 +3,7 @@
  */
 import { assertEquals } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { refusedStatus } from "../../operator/controller/refusals.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";

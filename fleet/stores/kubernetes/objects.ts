@@ -6,9 +6,8 @@
 import { isFleetError } from "../../../contracts/errors.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
-import { sameJson } from "../../same_json.ts";
-import { INITIAL_STATUSES } from "../initial_status.ts";
 import type { ResourceOf, StoreChange } from "../../resource_store.ts";
+import { sameJson } from "../../same_json.ts";
 import { resourceOfParts } from "../resource_document.ts";
 import { malformedChange, malformedError } from "../unreadable.ts";
 import type { KubeObject } from "./client.ts";
@@ -62,3 +61,43 @@ export function changeOf<K extends ResourceKind>(
     return malformedChange(object.metadata.name, error);
   }
 }
+
+const UNSEEN = { observedGeneration: 0 };
+
+/**
+ * The status that a CRD gives a resource until an operator writes one. Helm and Flux would take a resource without a
+ * status for healthy; generation 0 makes them wait. Each is a valid status, because earlier releases of the programs
+ * decode it.
+ */
+export const INITIAL_STATUSES: { readonly [K in ResourceKind]: NonNullable<ResourceOf[K]["status"]> } = {
+  Device: {
+    liveness: "Unknown",
+    livenessSince: "1970-01-01T00:00:00.000Z",
+    quarantined: false,
+    failedIdentities: [],
+    ...UNSEEN,
+  },
+  AgentRelease: {
+    targets: 0,
+    current: 0,
+    upgrading: 0,
+    failed: 0,
+    rolledBack: 0,
+    quarantined: 0,
+    lost: 0,
+    ineligible: 0,
+    ...UNSEEN,
+  },
+  FleetDeployment: { targets: 0, ready: 0, failed: 0, pending: 0, ...UNSEEN },
+  TaskRun: {
+    phase: "Planning",
+    targets: 0,
+    canaries: 0,
+    released: 0,
+    succeeded: 0,
+    failed: 0,
+    incapable: 0,
+    ...UNSEEN,
+  },
+  TaskSchedule: UNSEEN,
+};

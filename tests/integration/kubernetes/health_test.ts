@@ -7,7 +7,7 @@ import { findProgram } from "../../../testing/find_program.ts";
 import type { Condition, ResourceKind } from "../../../contracts/resource.ts";
 import type { HoldReason } from "../../../contracts/rollout.ts";
 import { type ConditionInput, CONDITIONS_OF_KIND, nextConditions } from "../../../fleet/conditions.ts";
-import { INITIAL_STATUSES } from "../../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployments.ts";
 import { nextReleaseStatus, type ReleaseStatusFacts } from "../../../operator/releases/releases.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";

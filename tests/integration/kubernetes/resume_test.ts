@@ -1,7 +1,7 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { pastTicksIn } from "../../../fleet/schedules/past_ticks.ts";
-import { INITIAL_STATUSES } from "../../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";

@@ -5,9 +5,9 @@
  *
  * @module
  */
-import { type Decoded, type Decoder, flag, integer, list, object, oneOf } from "../../contracts/codec.ts";
-import { detail, instant, shortText } from "../../contracts/formats.ts";
-import type { ResourceStore } from "../resource_store.ts";
+import { type Decoded, type Decoder, flag, integer, list, object, oneOf } from "../contracts/codec.ts";
+import { detail, instant, shortText } from "../contracts/formats.ts";
+import type { ResourceStore } from "./resource_store.ts";
 
 /** How often an operator repeats an alarm, in ms. */
 export const ALARM_REPEAT_MS = 5_000;
