@@ -3,11 +3,13 @@
  *
  * @module
  */
+import type { AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import type { Decoder } from "../contracts/codec.ts";
 import type { FleetError } from "../contracts/errors.ts";
 import type { RolloutHistoryRecord } from "../contracts/history.ts";
 import type { PlacementRule } from "../contracts/placement.ts";
 import type { Condition, StoredMetadata } from "../contracts/resource.ts";
+import type { SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import { shell, type ShellCommand } from "../lib/shell_command.ts";
 import {
   type Advice,
@@ -17,6 +19,7 @@ import {
   type Field,
   section,
   tableBlock,
+  type Tone,
   toned,
 } from "./display/blocks.ts";
 import { ageOf, instantWithAge, joined } from "./display/format.ts";
@@ -181,3 +184,8 @@ export function labelPairs(labels: Labels = {}): string[] {
 
 export const UPGRADE_UPDATER_STEP =
   "publish a newer harmony-fleet-updater package and start 'fleetctl task run', or run a newer install.sh on the device";
+
+export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStatus["phase"]): Tone {
+  if (phase === "complete" || phase === "succeeded") return "good";
+  return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
+}

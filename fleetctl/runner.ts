@@ -8,7 +8,7 @@ import { defined } from "../contracts/defined.ts";
 import { bounded } from "../contracts/formats.ts";
 import type { ChangeAuthor } from "../contracts/history.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
-import { storeName } from "../fleet/access/active_store.ts";
+import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
 import { recordingStore } from "../fleet/releases/history.ts";
@@ -18,7 +18,12 @@ import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
 import { printable } from "../lib/printable.ts";
 import { openBus } from "./connection/open_fleet.ts";
-import { type ConnectionFlags, type ConnectionSettings, type Environment, secretFileOf } from "./connection/settings.ts";
+import {
+  type ConnectionFlags,
+  type ConnectionSettings,
+  type Environment,
+  secretFileOf,
+} from "./connection/settings.ts";
 import { EXIT, type ExitCode } from "./errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "./manifest/read_manifest.ts";
 import { note, type Terminal, withProgress } from "./render/terminal.ts";

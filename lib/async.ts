@@ -71,3 +71,9 @@ export class Backoff {
     this.#failures = 0;
   }
 }
+
+/** The earliest of several times or delays, where null means never. */
+export function soonest(...times: readonly (number | null)[]): number | null {
+  const finite = times.filter((time) => time !== null);
+  return finite.length === 0 ? null : Math.min(...finite);
+}

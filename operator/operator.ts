@@ -16,17 +16,16 @@ import { FleetCache } from "./cache/fleet_cache.ts";
 import { Sweeper } from "./cleanup/sweeper.ts";
 import { sendHeartbeats } from "./control_plane/alarms.ts";
 import type { OperatorContext } from "./controller/context.ts";
-import { Refusals } from "./controller/refusals.ts";
+import { UnreadableResources } from "./controller/unreadable_resources.ts";
 import { Deployments } from "./deployments/deployments.ts";
 import { Devices } from "./devices/devices.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
-import { UnreadableResources } from "./metrics/unreadable_resources.ts";
 import { ReleaseHistory } from "./releases/history.ts";
 import { Releases } from "./releases/releases.ts";
-import { BucketBinder } from "./runtime/bucket_binder.ts";
 import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
+import { bindOnce } from "./runtime/recent_reads.ts";
 import { PACING, type Reconcile, RECONCILE_CONCURRENCY, WorkQueue } from "./runtime/work_queue.ts";
 import { recordTicks } from "./schedules/history.ts";
 import { Schedules } from "./schedules/schedules.ts";
@@ -54,7 +53,7 @@ export class Operator {
   readonly #context: OperatorContext;
   readonly #informers: RunnableInformer[] = [];
   readonly #queues = new Map<string, WorkQueue>();
-  readonly #unreadable = new UnreadableResources();
+  readonly #unreadable: UnreadableResources;
   readonly #durations: Durations;
   readonly #deploymentCache: DeploymentCache;
   readonly #keeper: ConnectionKeeper;
@@ -67,12 +66,11 @@ export class Operator {
   constructor(options: OperatorOptions) {
     const { admin, bounds, buckets, bus, clock = systemClock, taskSettleMs = ORPHAN_SETTLE_MS, ...shared } = options;
     const { log, sliceMs = PACING.sliceMs } = shared;
-    const binder = new BucketBinder(bus);
     const time = options.time ?? new BrokerTime(bus, clock);
     this.#durations = new Durations(time, clock);
     const context: OperatorContext = this.#context = {
       ...shared,
-      bucket: (name) => binder.bucket(name),
+      bucket: bindOnce(bus),
       space: admin?.space,
       fleet: new FleetCache(clock),
       time,
@@ -81,15 +79,12 @@ export class Operator {
       malformed: new MalformedLog(log, buckets.fleetSize, clock),
       clock,
       inform: (source, handlers) => {
-        const onPut: typeof handlers.onPut = (entry) => {
-          refusals.see(entry);
-          return handlers.onPut(entry);
-        };
-        const counted = this.#unreadable.counting(source);
-        this.#informers.push(new Informer(counted, { ...handlers, onPut }, { ...PACING, sliceMs, clock, log }));
+        const options = { ...PACING, sliceMs, clock, log };
+        this.#informers.push(new Informer(this.#unreadable.noting(source), handlers, options));
       },
       queue: (what, reconcile) => this.#addQueue(what, reconcile, sliceMs),
     };
+    this.#unreadable = new UnreadableResources(context);
     // Their sources are first listed in this order.
     const releases = new Releases(context, () => this.#devices, new ReleaseHistory(context));
     const onPlacement = (id: string) => {
@@ -105,7 +100,6 @@ export class Operator {
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules(context);
     recordTicks(context);
-    const refusals = new Refusals(context);
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({

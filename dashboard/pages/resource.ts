@@ -7,10 +7,9 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { phaseTone } from "../../fleet/devices/sections.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
-import { type Description, placementFields } from "../../fleet/kind.ts";
+import { type Description, phaseTone, placementFields } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { explainChanges } from "../../fleet/releases/history.ts";
 import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";

@@ -8,6 +8,7 @@ import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrad
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import type { Device, DeviceStatus, DeviceUpgrade } from "../../contracts/device_resource.ts";
+import { soonest } from "../../lib/async.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { type ConditionInput, nextConditions } from "../conditions.ts";
 import {
@@ -150,9 +151,10 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     attempt: decision?.write ?? null,
     withdraw: decision?.withdraw ?? false,
     releaseName: desired?.kind === "release" ? desired.release.metadata.name : undefined,
-    recheckAtMs: earlier(
+    recheckAtMs: soonest(
       liveness.recheckAtMs,
-      earlier(decision?.recheckAtMs ?? waitUntilMs, hold ? nowMs + holdWaitMs(hold, nowMs) : null),
+      decision?.recheckAtMs ?? waitUntilMs,
+      hold ? nowMs + holdWaitMs(hold, nowMs) : null,
     ),
     gate,
   };
@@ -165,12 +167,6 @@ function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: Atte
   // A device that defers its attempt gives up its slot but keeps the intent, or it would ask for a slot again.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : holdBack(decision, facts, gate);
-}
-
-/** The earlier of two times, where null means never. */
-export function earlier(a: number | null, b: number | null): number | null {
-  if (a === null || b === null) return a ?? b;
-  return Math.min(a, b);
 }
 
 /** Null while the device's groups are unknown. */

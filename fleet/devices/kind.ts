@@ -9,15 +9,10 @@ import { defined } from "../../contracts/defined.ts";
 import { type Device, DEVICE_ID_LABEL, deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
 import { deviceId } from "../../contracts/formats.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
-import { type Cell, type Column, type Field, type Tone, toned } from "../display/blocks.ts";
+import { conditionOf } from "../conditions.ts";
+import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../fleet_access.ts";
-import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
-import { overdueLiveness } from "./liveness.ts";
-import { failureOf } from "../releases/release_counts.ts";
-import { deviceProblems } from "./health.ts";
-import { clockSkewText, deviceAdvice } from "./advice.ts";
-import { type DeviceDetails, deviceSections, phaseTone } from "./sections.ts";
 import {
   ageColumn,
   conditionsSection,
@@ -28,6 +23,12 @@ import {
   NAME_COLUMN,
   type ResourceRow,
 } from "../kind.ts";
+import { deviceReason, deviceState } from "../releases/device_list.ts";
+import { clockSkewText, deviceAdvice } from "./advice.ts";
+import { deviceProblems } from "./health.ts";
+import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
+import { overdueLiveness } from "./liveness.ts";
+import { type DeviceDetails, deviceSections } from "./sections.ts";
 
 export const DEVICE_KIND: KindDefinition<Device> = {
   // Stricter than other names, because it becomes part of NATS keys and subjects.
@@ -78,42 +79,11 @@ spec: {groups: [production]}`,
   describe,
 };
 
-const STATE_TONES: Readonly<Record<string, Tone>> = {
-  UpToDate: "good",
-  Pending: "busy",
-  Upgrading: "busy",
-  OnHold: "busy",
-  Retired: "faint",
-  Failed: "bad",
-  RolledBack: "bad",
-  Conflict: "bad",
-  UpdaterUnavailable: "bad",
-  NoGroups: "faint",
-  NoRelease: "faint",
-};
-
-/** The phase of a running upgrade, or else the state relative to the release. Both are searchable wire values. */
-export function deviceState({ status }: Device): Cell | undefined {
-  const { quarantined, upgrade, desiredReason } = status ?? {};
-  if (quarantined) return toned("Quarantined", "bad");
-  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return toned(upgrade.phase, phaseTone(upgrade.phase));
-  return toned(desiredReason, STATE_TONES[desiredReason ?? ""]);
-}
-
-export function deviceReason({ status }: Device): string | undefined {
-  const { step, upgrade, desiredReason, quarantined, tiedReleases = [] } = status ?? {};
-  if (step !== undefined && step !== "ready") return `waiting at step ${step}`;
-  if (desiredReason === "Conflict") return joined(tiedReleases);
-  const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
-  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return upgrade.reason;
-  return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;
-}
-
 /** Does not wait for the operator. A hold gives way to a failure or a running upgrade, and then shows as the reason. */
 function leftAloneState(device: Device, nowMs: number): Cell | undefined {
   const why = whyLeftAlone(device, nowMs);
   const isUrgent = deviceState(device)?.tone === "bad" || !isTerminalPhase(device.status?.upgrade?.phase ?? "complete");
-  return why === "OnHold" && isUrgent ? undefined : toned(why, STATE_TONES[why ?? ""]);
+  return why === "OnHold" && isUrgent ? undefined : toned(why, why === "OnHold" ? "busy" : "faint");
 }
 
 function leftAloneReason(device: Device, nowMs: number): string | undefined {
@@ -170,7 +140,7 @@ async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise
 const NAMED_MAX = 3;
 
 function clearLoginWarnings(devices: readonly Device[]): string[] {
-  const affected = devices.filter(({ status }) => status?.conditions?.some(({ type }) => type === "LoginInClear"));
+  const affected = devices.filter((device) => conditionOf(device, "LoginInClear"));
   if (affected.length === 0) return [];
   const names = partialList(affected.slice(0, NAMED_MAX).map(({ metadata }) => metadata.name), affected.length);
   return [`on ${counted(affected.length, "device")} (${names}), the ${CLEAR_LOGIN}`];

@@ -15,7 +15,7 @@ import {
 } from "../../contracts/system_upgrade.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
-import { type Block, type CellValue, type Field, section, tableBlock, type Tone, toned } from "../display/blocks.ts";
+import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import {
   type DeploymentOnDevice,
@@ -24,6 +24,7 @@ import {
   reportedValue,
   type SystemUpgradeOnDevice,
 } from "../fleet_access.ts";
+import { phaseTone } from "../kind.ts";
 
 /** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */
 export const SYSTEM_UPGRADES_LISTED_MAX = 10;
@@ -184,11 +185,6 @@ function desiredCell({ desired }: DeploymentOnDevice): CellValue {
 }
 
 type AnyUpgradeStatus = AgentUpgradeStatus | SystemUpgradeStatus;
-
-export function phaseTone(phase: AnyUpgradeStatus["phase"]): Tone {
-  if (phase === "complete" || phase === "succeeded") return "good";
-  return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
-}
 
 function phaseField({ phase, reason, failureClass }: AnyUpgradeStatus): Field {
   const why = joined([reason, failureClass && `class ${failureClass}`]);

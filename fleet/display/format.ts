@@ -4,6 +4,9 @@
  * @module
  */
 
+/** Maximum number of devices named in a run's error; the rest are only counted. */
+export const NAMED_DEVICES_MAX = 5;
+
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -72,4 +75,9 @@ export function withDetail(text: string, detail: string | undefined): string {
 /** `rolledBack` becomes `rolled-back`. */
 export function kebab(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+}
+
+/** Lists the first few names and counts the rest, so that a status does not grow with the fleet. */
+export function someNames(names: readonly string[]): string {
+  return partialList(names.slice(0, NAMED_DEVICES_MAX), names.length);
 }

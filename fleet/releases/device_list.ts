@@ -1,14 +1,14 @@
 /**
- * The devices behind each count of a release.
+ * The devices behind each count of a release, and how each one stands with it.
  *
  * @module
  */
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
-import type { Column } from "../display/blocks.ts";
-import { ageOf, kebab } from "../display/format.ts";
-import { deviceReason, deviceState } from "../devices/kind.ts";
-import type { Labels } from "../kind.ts";
+import { type Cell, type Column, type Tone, toned } from "../display/blocks.ts";
+import { ageOf, joined, kebab } from "../display/format.ts";
+import { type Labels, phaseTone } from "../kind.ts";
 import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
 export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "updater-too-old"];
@@ -48,4 +48,35 @@ function errorOf({ status }: Device, release: string): string | undefined {
   if (status === undefined) return undefined;
   const { releaseName = release, error } = failureOf(status) ?? {};
   return error && (releaseName === release || FAILING_STATES.has(targetState(status) ?? "pending")) ? error : undefined;
+}
+
+const STATE_TONES: Readonly<Record<string, Tone>> = {
+  UpToDate: "good",
+  Pending: "busy",
+  Upgrading: "busy",
+  OnHold: "busy",
+  Retired: "faint",
+  Failed: "bad",
+  RolledBack: "bad",
+  Conflict: "bad",
+  UpdaterUnavailable: "bad",
+  NoGroups: "faint",
+  NoRelease: "faint",
+};
+
+/** The phase of a running upgrade, or else the state relative to the release. Both are searchable wire values. */
+export function deviceState({ status }: Device): Cell | undefined {
+  const { quarantined, upgrade, desiredReason } = status ?? {};
+  if (quarantined) return toned("Quarantined", "bad");
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return toned(upgrade.phase, phaseTone(upgrade.phase));
+  return toned(desiredReason, STATE_TONES[desiredReason ?? ""]);
+}
+
+export function deviceReason({ status }: Device): string | undefined {
+  const { step, upgrade, desiredReason, quarantined, tiedReleases = [] } = status ?? {};
+  if (step !== undefined && step !== "ready") return `waiting at step ${step}`;
+  if (desiredReason === "Conflict") return joined(tiedReleases);
+  const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) return upgrade.reason;
+  return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;
 }

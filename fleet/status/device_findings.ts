@@ -6,9 +6,8 @@
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../devices/health.ts";
-import { age, counted, partialList } from "../display/format.ts";
-import { NAMED_DEVICES_MAX } from "../tasks/run_state.ts";
 import { AGENT_STEADY_AFTER_MS } from "../devices/vitals.ts";
+import { age, counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { type Finding, type FindingCode, instantOf, REASONS_SHOWN_MAX } from "./finding.ts";
 import { UPGRADE_STALLED_AFTER_MS } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";

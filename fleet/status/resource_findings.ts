@@ -5,8 +5,7 @@
  */
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
-import { counted, partialList } from "../display/format.ts";
-import { NAMED_DEVICES_MAX } from "../tasks/run_state.ts";
+import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { resourceProblem, subjectOf } from "./resource_health.ts";

@@ -6,11 +6,11 @@
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { counted, partialList } from "../display/format.ts";
+import { counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
 import { sameJson } from "../same_json.ts";
 import { taskAdvice } from "../tasks/kind.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
-import { isTimeout, NAMED_DEVICES_MAX, someNames } from "../tasks/run_state.ts";
+import { isTimeout } from "../tasks/run_state.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import type { Miss, RunTally } from "./run_tally.ts";

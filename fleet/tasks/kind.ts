@@ -15,11 +15,8 @@ import {
   numberColumn,
   toned,
 } from "../display/blocks.ts";
-import { age, counted, instantWithAge, withDetail } from "../display/format.ts";
+import { age, counted, instantWithAge, someNames, withDetail } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
-import { absenceOf } from "./targets.ts";
-import { isRefusedCopy } from "./restored_runs.ts";
-import { someNames } from "./run_state.ts";
 import {
   ageColumn,
   checkPlacementStep,
@@ -35,6 +32,8 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { isRefusedCopy } from "./restored_runs.ts";
+import { absenceOf } from "./targets.ts";
 
 const NO_SYSTEM_UPGRADES_STEP =
   "UpdaterTooOld also stands for a device without systemd or apt, which cannot run the task; " +

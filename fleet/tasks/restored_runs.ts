@@ -5,8 +5,7 @@
  * @module
  */
 import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
-import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
-import { openRunName } from "../schedules/schedule_plan.ts";
+import { SCHEDULE_UID_LABEL } from "../../contracts/task_schedule.ts";
 
 /** Velero, and the tools built on it, put it on everything that they restore. */
 const RESTORE_LABEL = "velero.io/restore-name";
@@ -23,7 +22,8 @@ export function isRefusedCopy({ lastError, reason }: TaskRunStatus): boolean {
 
 /** Each is read only if it matters. */
 export interface RunOrigins {
-  schedule(uid: string): Promise<TaskSchedule | null>;
+  /** The name of the run that a schedule has open, if the schedule exists and has one. */
+  openRunOf(scheduleUid: string): Promise<string | undefined>;
   /** When the oldest device was created. Undefined outside Kubernetes, where no restore changes a UID. */
   storeFilledAt(): string | undefined;
   /** When the latest other run of this name was created. */
@@ -40,8 +40,7 @@ export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunO
   if (status !== undefined && status.reason !== "PlanNotWritten") return undefined;
   const scheduleUid = labels[SCHEDULE_UID_LABEL];
   if (scheduleUid !== undefined) {
-    const schedule = await origins.schedule(scheduleUid);
-    if (schedule !== null && openRunName(schedule) === name) return undefined;
+    if (await origins.openRunOf(scheduleUid) === name) return undefined;
     return `${REFUSAL}it is a copy, because the schedule in its label ${SCHEDULE_UID_LABEL} never claimed it`;
   }
   const filledAtMs = Date.parse(origins.storeFilledAt() ?? "");

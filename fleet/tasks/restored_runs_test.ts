@@ -2,8 +2,8 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { TaskRun, TaskRunStatus } from "../../contracts/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
+import { openRunName, runName } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "./kind.ts";
-import { runName } from "../schedules/schedule_plan.ts";
 import { type RunOrigins, whyNotToStart } from "./restored_runs.ts";
 
 const { apiVersion, metadata } = taskRun();
@@ -12,7 +12,7 @@ const before = (ms: number) => new Date(Date.parse(metadata.creationTimestamp) -
 function judge(changes: Partial<TaskRun["metadata"]>, origins: Partial<RunOrigins> = {}, status?: TaskRunStatus) {
   const run: TaskRun = { apiVersion, kind: "TaskRun", metadata: { ...metadata, ...changes }, spec: runSpec() };
   return whyNotToStart({ ...run, ...(status && { status }) }, {
-    schedule: () => Promise.resolve(null),
+    openRunOf: () => Promise.resolve(undefined),
     storeFilledAt: () => undefined,
     namesakeCreatedAt: () => Promise.resolve(undefined),
     ...origins,
@@ -30,10 +30,10 @@ Deno.test("a schedule's run starts only if the schedule has claimed it", async (
   const claim = { dueAt: before(0), manual: false, expiresAt: before(-1) };
   const spec = { schedule: { daily: { at: "02:00" } }, template: runSpec() };
   const claiming: TaskSchedule = { apiVersion, kind: "TaskSchedule", metadata, spec, status: { claim } };
-  const schedule = () => Promise.resolve(claiming);
+  const openRunOf = () => Promise.resolve(openRunName(claiming));
   const own = { name: runName(metadata, claim), labels: { [SCHEDULE_UID_LABEL]: metadata.uid } };
-  assertEquals(await judge(own, { schedule }), undefined);
-  assertStringIncludes(await judge({ ...own, name: "earlier" }, { schedule }) ?? "", "never claimed");
+  assertEquals(await judge(own, { openRunOf }), undefined);
+  assertStringIncludes(await judge({ ...own, name: "earlier" }, { openRunOf }) ?? "", "never claimed");
   assertStringIncludes(await judge(own) ?? "", "never claimed");
   // Its schedule was deleted while it waited.
   assertEquals(await judge(own, {}, { ...endedStatus(0), phase: "Planning", reason: "WaitingForGroups" }), undefined);

@@ -17,9 +17,6 @@ import {
 } from "../../contracts/task_run.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../conditions.ts";
 
-/** Maximum number of devices named in a run's error; the rest are only counted. */
-export const NAMED_DEVICES_MAX = 5;
-
 /** Canaries are released first. */
 export type Wave = "canaries" | "others";
 
@@ -193,10 +190,4 @@ export function runDeadlineMs({ metadata, spec }: Pick<TaskRun, "metadata" | "sp
 
 export function isTimeout(reason: TaskRunReason | RunStep): boolean {
   return reason === "DeadlineExceeded" || reason === "CanaryTimedOut";
-}
-
-/** Lists the first few names and counts the rest, so that a status does not grow with the fleet. */
-export function someNames(names: readonly string[]): string {
-  const more = names.length - NAMED_DEVICES_MAX;
-  return names.slice(0, NAMED_DEVICES_MAX).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }

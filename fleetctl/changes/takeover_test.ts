@@ -2,7 +2,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceInfo } from "../../contracts/device.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/initial_status.ts";
+import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";

@@ -17,8 +17,8 @@ import type { Bus, BusEntry, WatchEvent } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
-import { BucketBinder } from "../runtime/bucket_binder.ts";
 import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
+import { bindOnce } from "../runtime/recent_reads.ts";
 import { PACING } from "../runtime/work_queue.ts";
 import { isSameSpec } from "./fleet_cache.ts";
 
@@ -102,7 +102,7 @@ type Held = readonly string[] | { readonly problem: string };
 export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
   readonly #clock: Clock;
-  readonly #binder: BucketBinder;
+  readonly #bucket: Bus["bucket"];
   readonly #held = new Map<string, Held>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
@@ -120,7 +120,7 @@ export class BucketGroupSource implements GroupSource {
     this.#options = options;
     const { bus, clock = systemClock, fleetSize, log } = options;
     this.#clock = clock;
-    this.#binder = new BucketBinder(bus);
+    this.#bucket = bindOnce(bus);
     this.#malformed = new MalformedLog(log, fleetSize, clock);
     this.#interner = new Interner(fleetSize);
     this.#informer = new Informer({ name: BUCKETS.deviceGroups, open: this.#watch.bind(this) }, {
@@ -148,7 +148,7 @@ export class BucketGroupSource implements GroupSource {
   }
 
   async read(deviceIds?: readonly string[]): Promise<GroupAnswers> {
-    const bucket = await this.#binder.bucket(BUCKETS.deviceGroups);
+    const bucket = await this.#bucket(BUCKETS.deviceGroups);
     const held = new Map<string, Held>();
     if (deviceIds === undefined) {
       const watchedRevision = this.#watchedRevision;

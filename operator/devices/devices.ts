@@ -14,7 +14,7 @@ import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { errorText } from "../../contracts/errors.ts";
 import { bounded, deviceId } from "../../contracts/formats.ts";
-import { type DeviceFacts, type DevicePlan, earlier, planDevice } from "../../fleet/devices/device_plan.ts";
+import { type DeviceFacts, type DevicePlan, planDevice } from "../../fleet/devices/device_plan.ts";
 import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
@@ -23,6 +23,7 @@ import { attemptIdOf, gateOf } from "../../fleet/rollout/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { isCanary } from "../../fleet/tasks/targets.ts";
+import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
@@ -211,7 +212,7 @@ export class Devices implements DeviceAccess {
     const { retryMs = null } = plan.statusChanged ? await this.#writeStatus(device, plan.status) : {};
     // Thrown last: a failing group source blocks a device's release, but not its status.
     if (groups.error !== undefined) throw groups.error;
-    return earlier(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
+    return soonest(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
   }
 
   /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */

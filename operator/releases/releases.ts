@@ -15,16 +15,16 @@ import {
   offlineTargetsLeft,
   stalled,
 } from "../../fleet/conditions.ts";
-import { earlier } from "../../fleet/devices/device_plan.ts";
 import type { LatestError } from "../../fleet/latest_errors.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { type DeviceAccess, RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
 import type { ReleaseHistory } from "./history.ts";
 
 /** Reconciles releases, by name. */
@@ -72,7 +72,7 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    if (release !== undefined) return earlier(await this.rollouts.step(release), await this.#writeStatus(name));
+    if (release !== undefined) return soonest(await this.rollouts.step(release), await this.#writeStatus(name));
     if (!fleet.unreadableReleases.has(name)) await this.rollouts.remove(name);
     return null;
   }

@@ -1,3 +1,5 @@
+import type { BucketName } from "../../contracts/buckets.ts";
+import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
 interface Read<T> {
@@ -6,14 +8,14 @@ interface Read<T> {
 }
 
 /** Shares one read among all callers for `keepMs`, so a change to 100,000 devices does not cost 100,000 reads. */
-export class RecentReads<T> {
-  readonly #read: (key: string) => Promise<T>;
+export class RecentReads<T, K = string> {
+  readonly #read: (key: K) => Promise<T>;
   readonly #keepMs: number;
   readonly #clock: Clock;
   /** Oldest first, so expired reads are at the front. */
-  readonly #recent = new Map<string, Read<T>>();
+  readonly #recent = new Map<K, Read<T>>();
 
-  constructor(read: (key: string) => Promise<T>, keepMs: number, clock: Clock = systemClock) {
+  constructor(read: (key: K) => Promise<T>, keepMs: number, clock: Clock = systemClock) {
     this.#read = read;
     this.#keepMs = keepMs;
     this.#clock = clock;
@@ -24,7 +26,7 @@ export class RecentReads<T> {
   }
 
   /** A failed read is not kept. */
-  get(key: string): Promise<T> {
+  get(key: K): Promise<T> {
     const nowMs = this.#clock.monotonicMs();
     for (const [old, { atMs }] of this.#recent) {
       if (atMs + this.#keepMs > nowMs) break;
@@ -40,7 +42,13 @@ export class RecentReads<T> {
     return read.value;
   }
 
-  forget(key: string): void {
+  forget(key: K): void {
     this.#recent.delete(key);
   }
+}
+
+/** Binds each bucket once, on first use: binding costs a round trip, and the bucket may not exist yet. */
+export function bindOnce(bus: Pick<Bus, "bucket">): Bus["bucket"] {
+  const bound = new RecentReads((name: BucketName) => bus.bucket(name), Infinity);
+  return (name) => bound.get(name);
 }

@@ -30,8 +30,3 @@ export async function readPlan(
 
 /** When to reconcile a run again if no event comes first, in ms from now; null for never. */
 export type RequeueMs = number | null;
-
-export function soonest(...delays: readonly RequeueMs[]): RequeueMs {
-  const finite = delays.filter((delayMs) => delayMs !== null);
-  return finite.length === 0 ? null : Math.min(...finite);
-}

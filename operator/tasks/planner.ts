@@ -12,7 +12,9 @@ import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { instant, resourceName, uuid } from "../../contracts/formats.ts";
 import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import type { LeftOutReason, TaskRun, TaskRunReason } from "../../contracts/task_run.ts";
+import { someNames } from "../../fleet/display/format.ts";
 import { decodeEntry, type LeftOutDevice, reportedValue, type TaskPlan } from "../../fleet/fleet_access.ts";
+import { openRunName } from "../../fleet/schedules/schedule_plan.ts";
 import {
   leftOutDocuments,
   PLAN_CHUNKS_AT_ONCE,
@@ -21,7 +23,7 @@ import {
 } from "../../fleet/tasks/plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { type RunOrigins, whyNotToStart } from "../../fleet/tasks/restored_runs.ts";
-import { decidePlanning, type PlanningFacts, runDeadlineMs, someNames } from "../../fleet/tasks/run_state.ts";
+import { decidePlanning, type PlanningFacts, runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
@@ -214,10 +216,11 @@ function runOrigins(
   { metadata }: TaskRun,
 ): RunOrigins {
   return {
-    async schedule(uid) {
+    async openRunOf(uid) {
       const listed = (await store.list("TaskSchedule")).find((schedule) => schedule.metadata.uid === uid);
       // A list may come from a replica that has not seen the claim yet.
-      return listed === undefined ? null : await store.get("TaskSchedule", listed.metadata.name);
+      const schedule = listed && await store.get("TaskSchedule", listed.metadata.name);
+      return schedule ? openRunName(schedule) : undefined;
     },
     storeFilledAt() {
       if (store.namespace === undefined) return undefined;

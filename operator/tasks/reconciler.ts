@@ -9,7 +9,7 @@
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { isTerminalRun, type TaskRun, type TaskRunReason, type TaskRunStatus } from "../../contracts/task_run.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { joined } from "../../fleet/display/format.ts";
+import { joined, someNames } from "../../fleet/display/format.ts";
 import type { TaskPlan } from "../../fleet/fleet_access.ts";
 import type { StoreWrite } from "../../fleet/resource_store.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
@@ -20,16 +20,16 @@ import {
   runDeadlineMs,
   runningReason,
   type RunStatusFacts,
-  someNames,
   type Wave,
   type WaveCounts,
 } from "../../fleet/tasks/run_state.ts";
 import { absenceOf } from "../../fleet/tasks/targets.ts";
 import type { AttemptKey } from "../../fleet/tasks/workload.ts";
+import { soonest } from "../../lib/async.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
-import { type RequeueMs, soonest, type TaskContext } from "./context.ts";
+import type { RequeueMs, TaskContext } from "./context.ts";
 import { EndedRuns, WITHDRAW_BATCH } from "./ended_runs.ts";
 import { type ReleasedRun, releaseWave, removeIntent } from "./intents.ts";
 import { GROUPS_UNKNOWN } from "./placement.ts";

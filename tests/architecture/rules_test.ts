@@ -1,4 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
+import * as folders from "./folder_rules.ts";
 import * as imports from "./import_rules.ts";
 import type { ArchitectureRule, SourceFile } from "./source_graph.ts";
 import * as texts from "./text_rules.ts";
@@ -137,6 +138,25 @@ const CASES: readonly Case[] = [
     good: [file("lib/a_test.ts", ["testing/assert/mod.ts"]), file("demo/main.ts", ["build/programs.ts"])],
   },
   {
+    rule: folders.noFolderCycles,
+    bad: [
+      [file("fleet/a/one.ts", ["fleet/b/one.ts"]), file("fleet/b/two.ts", ["fleet/a/two.ts"])],
+      [file("lib/a/x.ts", ["lib/b/y.ts"]), file("lib/b/x.ts", ["lib/c/y.ts"]), file("lib/c/x.ts", ["lib/a/y.ts"])],
+      [file("agent/wiring.ts", ["agent/a/x.ts"]), file("agent/a/x.ts", ["agent/config.ts"])],
+      [file("agent/a/main.ts", ["agent/b/x.ts"]), file("agent/b/x.ts", ["agent/a/x.ts"])],
+    ],
+    good: [
+      file("agent/main.ts", ["agent/a/x.ts"]),
+      file("agent/a/x.ts", ["agent/config.ts", "agent/a/y.ts", "agent/b/x.ts", "node:fs"]),
+      file("agent/b/x_test.ts", ["agent/a/x.ts"]),
+    ],
+  },
+  {
+    rule: folders.entriesOnTop,
+    bad: [file("agent/a/x.ts", ["agent/main.ts"]), file("agent/config.ts", ["agent/main.ts"])],
+    good: [file("agent/main_test.ts", ["agent/main.ts"]), file("tests/e2e/a_test.ts", ["agent/main.ts"])],
+  },
+  {
     rule: imports.noImportCycles,
     bad: [
       file("a.ts", ["a.ts"]),
@@ -216,10 +236,19 @@ for (const { rule, bad, good } of CASES) {
 
 Deno.test("every rule is shown to fire", () => {
   const shown = CASES.map(({ rule }) => rule.name).sort();
-  assertEquals([...imports.IMPORT_RULES, ...texts.TEXT_RULES].map((rule) => rule.name).sort(), shown);
+  assertEquals(
+    [...imports.IMPORT_RULES, ...folders.FOLDER_RULES, ...texts.TEXT_RULES].map((rule) => rule.name).sort(),
+    shown,
+  );
 });
 
 Deno.test("noImportCycles names the whole cycle", () => {
   const graph = [file("x.ts", ["a.ts"]), file("a.ts", ["b.ts"]), file("b.ts", ["a.ts"])];
   assertStringIncludes(imports.noImportCycles.check(graph)[0]?.message ?? "", "a.ts -> b.ts -> a.ts");
+});
+
+Deno.test("noFolderCycles names an import for each step of the cycle", () => {
+  const graph = [file("lib/a/x.ts", ["lib/b/y.ts"]), file("lib/b/x.ts", ["lib/a/y.ts"])];
+  const steps = "lib/a/x.ts imports lib/b/y.ts, lib/b/x.ts imports lib/a/y.ts";
+  assertStringIncludes(folders.noFolderCycles.check(graph)[0]?.message ?? "", steps);
 });

@@ -4,7 +4,7 @@
 import { assertEquals } from "@std/assert";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
-import { refusedStatus } from "../../operator/controller/refusals.ts";
+import { refusedStatus } from "../../operator/controller/unreadable_resources.ts";
 import { deployment, release } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { clusterFleet, manifest, WAIT_MS } from "../../testing/operator/cluster_fleet.ts";

@@ -6,14 +6,14 @@
  *
  * @module
  */
-import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadPlan } from "../../../fleet/tasks/plan.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import type { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
-import { BucketBinder } from "../../../operator/runtime/bucket_binder.ts";
+import { bindOnce } from "../../../operator/runtime/recent_reads.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
 import { taskRun } from "../../../testing/samples/task_samples.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
@@ -31,8 +31,7 @@ if (!Number.isSafeInteger(size) || size < 1) throw new Error("usage: task_plan_r
 const server = await startNatsServer();
 const bus = await connectAdminBus({ servers: [server.url], name: "planner", auth: { kind: "none" } });
 await bus.ensureBuckets(BUCKET_SPECS, size, 1);
-const binder = new BucketBinder(bus);
-const bucket = (name: BucketName) => binder.bucket(name);
+const bucket = bindOnce(bus);
 const store = new EmbeddedStore(await bucket(BUCKETS.resources));
 
 async function plan(fleet: FleetCache): Promise<string> {

@@ -7,7 +7,7 @@
  *
  * @module
  */
-import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { ORPHAN_SETTLE_MS } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
@@ -17,7 +17,7 @@ import { silentLogger } from "../../../lib/log.ts";
 import type { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { STATUS_WRITE_INTERVAL_MS } from "../../../operator/config.ts";
-import { BucketBinder } from "../../../operator/runtime/bucket_binder.ts";
+import { bindOnce } from "../../../operator/runtime/recent_reads.ts";
 import { PACING, RECONCILE_CONCURRENCY, WorkQueue } from "../../../operator/runtime/work_queue.ts";
 import { Tasks } from "../../../operator/tasks/tasks.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
@@ -33,8 +33,7 @@ if (!Number.isSafeInteger(size) || size < 1) throw new Error("usage: task_releas
 const server = await startNatsServer();
 const bus = await connectAdminBus({ servers: [server.url], name: "operator", auth: { kind: "none" } });
 await bus.ensureBuckets(BUCKET_SPECS, size, 1);
-const binder = new BucketBinder(bus);
-const bucket = (name: BucketName) => binder.bucket(name);
+const bucket = bindOnce(bus);
 const store = new EmbeddedStore(await bucket(BUCKETS.resources));
 
 /** Releases a run to a whole fleet. @returns ms from its plan to the last intent */

@@ -1,31 +1,55 @@
 /**
- * Tells the author of a resource that the operator cannot read it. No controller sees such a resource, so its status would
- * go on describing the last spec that worked. Devices keep what they run.
+ * Counts the resources that the operator cannot read, and tells their authors. No controller sees such a resource, so its
+ * status would go on describing the last spec that worked. Devices keep what they run.
  *
  * @module
  */
-import type { Condition, ResourceKind } from "../../contracts/resource.ts";
+import { type Condition, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resource.ts";
 import { isTerminalRun, type TaskRunStatus } from "../../contracts/task_run.ts";
 import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/conditions.ts";
-import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
+import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
 import { getOrSalvage, isUnreadable, remainsOf } from "../../fleet/stores/unreadable.ts";
-import type { OperatorContext, Queue } from "./context.ts";
+import type { Entry, Source } from "../../lib/informer.ts";
 import { wasObserved } from "../runtime/observe.ts";
+import type { OperatorContext, Queue } from "./context.ts";
 
-export class Refusals {
+export class UnreadableResources {
   readonly #context: OperatorContext;
   readonly #queue: Queue;
+  /** Names by kind. */
+  readonly #names = new Map<string, Set<string>>();
 
   constructor(context: OperatorContext) {
     this.#context = context;
     this.#queue = context.queue("unreadable", (key) => this.#reconcile(key));
   }
 
-  /** Takes any entry of any informer. */
-  see(entry: object): void {
-    const { remains } = entry as { readonly remains?: UnreadableResource };
-    if (remains !== undefined) this.#queue.add(`${remains.kind}/${remains.metadata.name}`);
+  get size(): number {
+    return this.#names.values().reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** Notes them on their way from the store. A bucket's source, or a second watch of a kind, is returned as it is. */
+  noting<E extends Entry>(source: Source<E>): Source<E> {
+    const { name } = source;
+    if (this.#names.has(name) || !RESOURCE_KINDS.some((kind) => kind === name)) return source;
+    const names = new Set<string>();
+    this.#names.set(name, names);
+    const queue = this.#queue;
+    return {
+      name,
+      async *open(signal, onLoss) {
+        names.clear();
+        for await (const event of await source.open(signal, onLoss)) {
+          if (event.kind === "restarted") names.clear();
+          if (event.kind === "entry") {
+            names["problem" in event.entry ? "add" : "delete"](event.entry.key);
+            if ("remains" in event.entry) queue.add(`${name}/${event.entry.key}`);
+          }
+          yield event;
+        }
+      },
+    };
   }
 
   async #reconcile(key: string): Promise<number | null> {
