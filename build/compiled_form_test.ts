@@ -6,15 +6,7 @@ import { baseRuntimes, compileFlags, compileProgram, NoBaseRuntimeError } from "
 import { elfHead, elfProgram } from "./fixtures/elf_head.ts";
 import { largePageProblem } from "./large_pages.ts";
 import { PROGRAMS } from "./programs.ts";
-
-async function inTempDir(fn: (dir: string) => Promise<void>): Promise<void> {
-  const dir = await Deno.makeTempDir();
-  try {
-    await fn(dir);
-  } finally {
-    await Deno.remove(dir, { recursive: true });
-  }
-}
+import { inTempDir } from "../testing/temp_files.ts";
 
 Deno.test("baseRuntimes() sorts files by what their headers say", () =>
   inTempDir(async (dir) => {

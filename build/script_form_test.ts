@@ -11,6 +11,7 @@ import { join } from "node:path";
 import { type Program, type ProgramName, PROGRAMS } from "./programs.ts";
 import { buildScript } from "./script_form.ts";
 import { scriptHeader } from "./script_header.ts";
+import { inTempDir } from "../testing/temp_files.ts";
 
 const FIXTURE: Program = {
   name: "fixture",
@@ -29,15 +30,6 @@ interface Report {
   readGranted: boolean;
   runGranted: boolean;
   broken: boolean;
-}
-
-async function inTempDir(fn: (dir: string) => Promise<void>): Promise<void> {
-  const dir = await Deno.makeTempDir();
-  try {
-    await fn(dir);
-  } finally {
-    await Deno.remove(dir, { recursive: true });
-  }
 }
 
 async function run(path: string, args: string[] = []): Promise<Report> {

@@ -13,13 +13,10 @@ import {
 import { object } from "./codec.ts";
 import { ARCHITECTURES, BINARY_FORMS } from "./formats.ts";
 import { ARTIFACT_MAX_BYTES, GROUPS_MAX, RELEASE_ARTIFACTS_MAX, RELEASE_PRIORITY_MAX } from "./limits.ts";
+import { pure } from "../testing/pure.ts";
 
 const { spec } = release;
 const [sample] = spec.artifacts;
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 pure("release spec: strict in every field", () => {
   const rollout = { soakSeconds: 900, maxInFlight: 50, waitForOffline: false, acknowledgedHold: "CanarySilent-1" };

@@ -26,10 +26,7 @@ import {
   STATUS_TEXT_MAX_CHARS,
   TRANSITIONS_MAX,
 } from "./limits.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("attempt: strict in every field", () => assertStrictDecoder(agentUpgradeAttempt, attempt));
 

@@ -16,10 +16,7 @@ import {
   systemUpgradeKey,
 } from "./buckets.ts";
 import { BUCKET_HEADERS_MAX_BYTES, FLEET_SIZE_MAX, STATUS_MAX_BYTES, TASK_DEADLINE_MAX_S } from "./limits.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("buckets: each has a spec, a name that a stream can have, and a bound", () => {
   assertEquals(BUCKET_SPECS.map(({ name }) => name).sort(), Object.values(BUCKETS).sort());

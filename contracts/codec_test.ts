@@ -21,12 +21,9 @@ import {
 } from "./codec.ts";
 import { FleetError } from "./errors.ts";
 import { JSON_DEPTH_MAX } from "./limits.ts";
+import { pure } from "../testing/pure.ts";
 
 const bytes = (source: string) => new TextEncoder().encode(source);
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 pure("decodeError() names the field, and the whole document when there is none", () => {
   const error = decodeError("a.b[3]", "is missing");

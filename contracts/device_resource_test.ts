@@ -9,12 +9,9 @@ import {
   RESOURCE_NAME_MAX_CHARS,
 } from "./limits.ts";
 import { assertEquals } from "@std/assert";
+import { pure } from "../testing/pure.ts";
 
 const { status } = device;
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 pure("device spec and status: strict in every field", () => {
   const time = status.livenessSince;

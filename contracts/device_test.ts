@@ -3,10 +3,7 @@ import { beat, info } from "../testing/samples/fleet_documents.ts";
 import { deviceInfo, heartbeat } from "./device.ts";
 import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX, SHORT_TEXT_MAX_CHARS } from "./limits.ts";
 import { READINESS_STEPS } from "./readiness.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("device info: strict in every field", () => {
   const updater = { ...info.updater, packageProblem: "it did not start" };

@@ -1,9 +1,6 @@
 import { assert, assertEquals, assertStrictEquals } from "@std/assert";
 import { errorText, FAILURE_CLASSES, FleetError, isFleetError } from "./errors.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("FleetError: defaults, and what is given", () => {
   const plain = new FleetError("Cannot read: gone", { code: "E_GONE" });

@@ -46,10 +46,7 @@ import {
   WORKLOAD_MAX_BYTES,
 } from "./limits.ts";
 import { podmanV0 } from "./podman_workload.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 const sizeBytes = (document: unknown) => new TextEncoder().encode(JSON.stringify(document)).byteLength;
 

@@ -49,10 +49,7 @@ import {
 } from "./limits.ts";
 import { formatReadinessStatus, READINESS_STEPS } from "./readiness.ts";
 import { attemptOutcome, encodeUpdaterResponse, type UpdaterState, updaterState } from "./updater_protocol.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 function sizeBytes(document: unknown): number {
   return new TextEncoder().encode(JSON.stringify(document)).byteLength;

@@ -42,10 +42,7 @@ import {
 import { type CommandReport, systemUpgradeAttempt, systemUpgradeStatus } from "./system_upgrade.ts";
 import { taskHistoryRecord, taskPlanChunk, taskPlanManifest, taskRunSpec, taskRunStatus } from "./task_run.ts";
 import { encodeUpdaterResponse, updaterState } from "./updater_protocol.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 function sizeBytes(document: unknown): number {
   return new TextEncoder().encode(JSON.stringify(document)).byteLength;

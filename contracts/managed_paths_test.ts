@@ -2,10 +2,7 @@ import { assert, assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "./errors.ts";
 import { absolutePath } from "./formats.ts";
 import { binaryPath, managedPaths, versionOfBinary } from "./managed_paths.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("managedPaths() gives the design's paths, and all of them below a root", () => {
   const paths = managedPaths();

@@ -19,14 +19,11 @@ import {
   type OciManifest,
   ociTag,
 } from "./oci_artifact.ts";
+import { pure } from "../testing/pure.ts";
 
 const SHA256 = "0a".repeat(32);
 const EMPTY: OciDescriptor = { mediaType: OCI_EMPTY_TYPE, digest: `sha256:${"0".repeat(64)}`, size: 2 };
 const AGENT = { version: "1.4.0", arch: "x86_64", form: "compiled", sizeBytes: 7, sha256: SHA256 } as const;
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 function problemOf(fn: () => unknown): string {
   const error = assertThrows(fn, FleetError);

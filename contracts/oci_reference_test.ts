@@ -1,12 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { OCI_REPOSITORY_MAX_CHARS, OCI_TAG_MAX_CHARS } from "./limits.ts";
 import { ociReferenceText, parseOciReference } from "./oci_reference.ts";
+import { pure } from "../testing/pure.ts";
 
 const DIGEST = `sha256:${"0a".repeat(32)}`;
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 function problemOf(text: string): string {
   const parsed = parseOciReference(text);

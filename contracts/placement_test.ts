@@ -2,10 +2,7 @@ import { assertEquals } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { GROUPS_MAX, LABELS_MAX } from "./limits.ts";
 import { allowedGroups, place, type PlacementRule, targetSelector } from "./placement.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 const subject = { groups: ["production", "eu"], labels: { "device-id": "device-1", site: "basel", canary: "" } };
 

@@ -4,10 +4,7 @@ import { workload } from "../testing/samples/deployment_documents.ts";
 import { FleetError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { containerName, image, podmanV0, publishedPort, volume, workloadContainer } from "./podman_workload.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 const [app, , worker] = workload.containers;
 const minimal = { name: "app", image: "localhost/app:1" };

@@ -7,10 +7,7 @@ import {
   READINESS_STEPS,
   readinessStepOf,
 } from "./readiness.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("readiness: every step is written and read back, whatever the message", () => {
   for (const step of READINESS_STEPS) {

@@ -2,10 +2,7 @@ import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_de
 import { device } from "../testing/samples/fleet_documents.ts";
 import { CONDITIONS_MAX, RESOURCE_NAME_MAX_CHARS } from "./limits.ts";
 import { condition, conditions, IDENTITY_ANNOTATION, storedMetadata } from "./resource.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 const [ready] = device.status.conditions;
 

@@ -12,10 +12,7 @@ import {
   systemUpgradeAttempt,
   systemUpgradeStatus,
 } from "./system_upgrade.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("system attempt and status: strict in every field", () => {
   assertStrictDecoder(systemUpgradeAttempt, systemAttempt);

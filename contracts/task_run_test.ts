@@ -23,10 +23,7 @@ import {
   taskRunSpec,
   taskRunStatus,
 } from "./task_run.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 pure("task run: the status is strict in every field", () => {
   assertStrictDecoder(taskRunStatus, taskRun.status);

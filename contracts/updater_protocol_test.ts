@@ -17,10 +17,7 @@ import {
   type UpdaterState,
   updaterState,
 } from "./updater_protocol.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../testing/pure.ts";
 
 const refusal = {
   code: "E_REQUEST_INVALID",

@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { podmanV0 } from "./podman_workload.ts";
 import { canonicalIp, exposedPath, isEveryAddress, protectedPaths, workloadProblems } from "./workload_rules.ts";
+import { pure } from "../testing/pure.ts";
 
 /** What is wrong with containers that the decoder takes, as it took them when they were stored. */
 function problems(...containers: Record<string, unknown>[]): string[] {
@@ -8,10 +9,6 @@ function problems(...containers: Record<string, unknown>[]): string[] {
     containers: containers.map((changes, index) => ({ name: `c${index}`, image: "localhost/app:1", ...changes })),
   }, "podmanV0");
   return workloadProblems(workload, "podmanV0").map(({ message }) => message);
-}
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
 }
 
 pure("workloadProblems(): no volume shows what belongs to the fleet or to Podman", () => {

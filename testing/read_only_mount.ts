@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { canRun } from "./run_program.ts";
 
 /** Makes the folders of its first arguments read-only, up to `--`, and becomes the command behind it. */
 const SCRIPT = `
@@ -21,11 +22,7 @@ export function withReadOnly(folders: readonly string[], command: readonly strin
 
 function canMount(): boolean {
   const [program = "", ...args] = withReadOnly(["/usr"], ["true"]);
-  try {
-    return new Deno.Command(program, { args, stdin: "null", stdout: "null", stderr: "null" }).outputSync().success;
-  } catch {
-    return false;
-  }
+  return canRun(program, args);
 }
 
 /**

@@ -1,19 +1,9 @@
 /** Races between reading a state and acting on it. */
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { FakeDevice, UpgradeLife } from "../../testing/agent/upgrade_loop.ts";
+import { FakeDevice, onDevice, UpgradeLife } from "../../testing/agent/upgrade_loop.ts";
 import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { UPDATER_AWAY_AFTER_MS, UPDATER_POLL_ACTIVE_MS, UPDATER_POLL_IDLE_MS } from "../config.ts";
-
-async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {
-  const device = await new FakeDevice().prepare();
-  const life = await UpgradeLife.start(device);
-  try {
-    await test(device, life);
-  } finally {
-    await life.kill();
-  }
-}
 
 const last = (seen: readonly string[], text: string) => () => seen.at(-1) === text;
 

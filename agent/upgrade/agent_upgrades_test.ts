@@ -2,20 +2,9 @@ import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import { busError } from "../../lib/bus/bus_error.ts";
-import { FakeDevice, UpgradeLife } from "../../testing/agent/upgrade_loop.ts";
+import { FakeDevice, onDevice, UpgradeLife } from "../../testing/agent/upgrade_loop.ts";
 import { attemptOf, STARTED_AT, statusOf, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { INTENT_RECHECK_MS, UPDATER_POLL_IDLE_MS } from "../config.ts";
-
-/** Runs a test against a device with a running intent loop. */
-async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {
-  const device = await new FakeDevice().prepare();
-  const life = await UpgradeLife.start(device);
-  try {
-    await test(device, life);
-  } finally {
-    await life.kill();
-  }
-}
 
 async function phaseOf(device: FakeDevice): Promise<string> {
   const status = await device.status();

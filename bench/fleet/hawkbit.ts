@@ -5,10 +5,11 @@
  * @module
  */
 import type { Readings } from "./report.ts";
-import { type FleetRun, startDisposable, until } from "./processes.ts";
+import { type FleetRun, until } from "./processes.ts";
 import { measureServerSide } from "./scripted_fleet.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
+import { startChild } from "../../testing/child_process.ts";
 
 /** A first rollout to at most this many devices warms up the JVM. */
 const WARM_UP_DEVICES = 500;
@@ -43,14 +44,17 @@ export async function measureHawkbit({ directory, size }: FleetRun, jar: string)
   const home = await Deno.makeTempDir({ dir: directory });
   const logFile = await Deno.makeTempFile({ dir: home });
   const javaHome = Deno.env.get("JAVA_HOME");
-  await using server = startDisposable([
-    ...["env", "-C", home, javaHome === undefined ? "java" : `${javaHome}/bin/java`],
-    ...["-Xmx2g", `-Djava.io.tmpdir=${home}`, "-jar", await Deno.realPath(jar)],
-    ...["--server.address=127.0.0.1", "--server.port=0"],
-  ], logFile);
+  await using server = startChild({
+    command: [
+      ...["env", "-C", home, javaHome === undefined ? "java" : `${javaHome}/bin/java`],
+      ...["-Xmx2g", `-Djava.io.tmpdir=${home}`, "-jar", await Deno.realPath(jar)],
+      ...["--server.address=127.0.0.1", "--server.port=0"],
+    ],
+    logFile,
+  });
   const port = await until("hawkBit to start", async () => {
     await server.requireRunning();
-    return /started on port (\d+)[^]*Started /.exec(await Deno.readTextFile(logFile))?.[1];
+    return /started on port (\d+)[^]*Started /.exec(await server.log())?.[1];
   });
   const token = crypto.randomUUID();
   const hawkbit = {

@@ -4,23 +4,21 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { buildScript } from "../../build/script_form.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { connectBus } from "../../lib/bus/connect.ts";
-import { natsAuth } from "../../lib/bus/nats_settings.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
-import { startChild } from "../../testing/child_process.ts";
-import { type NatsServer, startNatsServer } from "../../testing/servers/nats/nats_server.ts";
-import { fleetAccountsConfig, tlsConfig } from "../../testing/servers/nats/server_config.ts";
+import type { NatsServer } from "../../testing/servers/nats/nats_server.ts";
+import { fleetAccountsConfig } from "../../testing/servers/nats/server_config.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
-import { createTestAuthority } from "../../testing/servers/https/test_authority.ts";
 import { type LineServer, startLineServer } from "../measure/line_server.ts";
 import { memoryOf, MONITORING_CONFIG } from "./meters.ts";
 import { deviceIds, PASSWORD } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
+import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */
 export const DEVICES_PER_HOST = 2_500;
@@ -51,19 +49,15 @@ export interface Broker {
 
 /** @param users Number of devices that may log in */
 export async function startBroker(stack: AsyncDisposableStack, parent: string, users: number): Promise<Broker> {
-  const directory = await Deno.makeTempDir({ dir: parent });
-  const authority = await createTestAuthority();
-  const { cert, key } = await authority.issue();
-  const [caFile, certFile, keyFile] = [`${directory}/ca.pem`, `${directory}/cert.pem`, `${directory}/key.pem`];
-  await Deno.writeTextFile(caFile, authority.caCert);
-  await Deno.writeTextFile(certFile, cert);
-  await Deno.writeTextFile(keyFile, key);
   const accounts = fleetAccountsConfig({
     programs: [{ user: "operator", password: PASSWORD }],
     devices: deviceIds(users).map((deviceId) => ({ deviceId, password: PASSWORD })),
   });
-  const config = MONITORING_CONFIG + tlsConfig({ certFile, keyFile }) + accounts;
-  const server = stack.adopt(await startNatsServer({ directory, config }), (server) => server.kill9());
+  const { server, caFile } = stack.use(
+    await startTlsNatsServer({ parent, jetStream: true, config: MONITORING_CONFIG + accounts }),
+  );
+  // An orderly end takes long with this many connections.
+  stack.defer(() => server.kill9());
   return { server, url: `tls://127.0.0.1:${server.port}`, caFile };
 }
 
@@ -77,40 +71,17 @@ export interface Operator {
 /** Resolves when the buckets exist. */
 export async function startOperator(stack: AsyncDisposableStack, broker: Broker, fleetSize: number): Promise<Operator> {
   const { caFile, server: { directory }, url } = broker;
-  const { path } = await buildScript({ program: "fleet-operator", version: "1.0.0", outPath: `${directory}/operator` });
-  const [configFile, passwordFile, logFile] = [`${path}.json`, `${path}.password`, `${path}.log`];
-  const nats = { servers: [url], user: "operator", passwordFile, caFile };
-  await Deno.writeTextFile(passwordFile, PASSWORD, { mode: 0o600 });
-  await Deno.writeTextFile(configFile, JSON.stringify({ nats, fleetSize }), { mode: 0o600 });
-  const child = stack.use(startDisposable([path, "--config", configFile], logFile));
-  const bus = await connectBus({ servers: [url], name: "bench", auth: natsAuth(nats), tls: { caFile } });
+  const login = { servers: [url], user: "operator", password: PASSWORD, caFile };
+  const operator = await FleetOperator.create({ ...login, directory, fleetSize, bounds: {} });
+  const child = stack.adopt(operator.start(), () => operator.kill9());
+  const auth = { kind: "password", user: login.user, password: { value: PASSWORD } } as const;
+  const bus = await connectBus({ servers: [url], name: "bench", auth, tls: { caFile } });
   stack.defer(() => bus.close());
   const store = await until("the buckets", async () => {
     await child.requireRunning();
     return await openStore({ bus }).catch(() => null);
   });
   return { pid: child.pid, bus, store };
-}
-
-interface RunningProgram extends AsyncDisposable {
-  readonly pid: number;
-  /** @throws {Error} with the end of its log if it has exited */
-  requireRunning(): Promise<void>;
-}
-
-export function startDisposable(command: readonly string[], logFile: string): RunningProgram {
-  const child = startChild({ command, logFile });
-  return {
-    pid: child.pid,
-    async requireRunning() {
-      if (!child.hasEnded) return;
-      throw new Error(`Cannot run ${command[0]}: ${(await Deno.readTextFile(logFile)).trim().slice(-500)}`);
-    },
-    async [Symbol.asyncDispose]() {
-      child.kill("SIGKILL");
-      await child.ended;
-    },
-  };
 }
 
 export async function registerDevices({ store }: Operator, size: number): Promise<void> {

@@ -1,20 +1,12 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { runRound } from "./bench_round.ts";
 import { figuresOf } from "./figures.ts";
+import { inTempDir } from "../../testing/temp_files.ts";
 
 const FIXTURES = "bench/measure/fixtures";
 
-async function withDirectory(test: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await Deno.makeTempDir();
-  try {
-    await test(directory);
-  } finally {
-    await Deno.remove(directory, { recursive: true });
-  }
-}
-
 Deno.test("a round gives times, aims, sizes and what was left out, and its order can be turned round", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const round = await runRound(`${FIXTURES}/comparison.ts`, { directory, reversed: false });
     const names = round.times.map(({ group, name, isBaseline }) =>
       `${group}/${name}${isBaseline ? " (baseline)" : ""}`
@@ -35,7 +27,7 @@ Deno.test("a round gives times, aims, sizes and what was left out, and its order
   }));
 
 Deno.test("a benchmark that fails and a file that does not load fail the round with their own words", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const problem = async (file: string) =>
       (await assertRejects(() => runRound(`${FIXTURES}/${file}`, { directory, reversed: false })) as Error).message;
     assertStringIncludes(await problem("failing.ts"), "the disk is gone");

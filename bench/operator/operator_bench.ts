@@ -9,6 +9,7 @@ import { FLEET_SIZE_MAX } from "../../contracts/limits.ts";
 import { compare } from "../measure/comparison.ts";
 import { OperatorFleet } from "./support/operator_fleet.ts";
 import { writeNote } from "../measure/round_note.ts";
+import { runProgram } from "../../testing/run_program.ts";
 
 const SMALL = 1_000;
 const BASELINE = `${SMALL}-devices`;
@@ -46,17 +47,13 @@ compare({
   runs: 10,
 });
 
-const memory = await new Deno.Command(Deno.execPath(), {
-  args: [
-    "run",
-    "--quiet",
-    "--v8-flags=--expose-gc",
-    fileURLToPath(new URL("./support/operator_memory.ts", import.meta.url)),
-    String(FLEET_SIZE_MAX),
-  ],
-  stdout: "piped",
-  stderr: "inherit",
-}).output();
-const heapMib = Number(new TextDecoder().decode(memory.stdout));
+const memory = await runProgram(Deno.execPath(), [
+  "run",
+  "--quiet",
+  "--v8-flags=--expose-gc",
+  fileURLToPath(new URL("./support/operator_memory.ts", import.meta.url)),
+  String(FLEET_SIZE_MAX),
+]);
+const heapMib = Number(memory);
 writeNote({ kind: "measure", figure: "operator-heap-100k", unit: "MiB", ours: heapMib, theirs: null });
 writeNote({ kind: "aim", figure: "operator-heap-100k", aim: { maxOurs: 512 } });

@@ -4,10 +4,7 @@ import { planManifest } from "../../testing/samples/task_documents.ts";
 import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
 import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./history.ts";
 import { nextRunStatus } from "./run_state.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 const RUN = taskRun({ createdAtMs: 1_000 });
 const FACTS = {

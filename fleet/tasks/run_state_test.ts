@@ -13,10 +13,7 @@ import {
   type RunStatusFacts,
   type WaveCounts,
 } from "./run_state.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 const DEADLINE_MS = 1_000;
 

@@ -3,10 +3,7 @@ import { SYSTEM_UPGRADE_PHASES, type SystemUpgradeStatus } from "../../contracts
 import { runId, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import { readResult } from "./workload.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 const KEY = { deviceId: "device-1", runId };
 const DEADLINE_MS = 10_000;

@@ -3,10 +3,7 @@ import { runSpec } from "../../testing/samples/task_samples.ts";
 import { runId, systemFailed, systemSucceeded } from "../../testing/samples/task_documents.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import { isCapable, knownCapabilities, TargetCollector, targetRole, taskTargetState } from "./targets.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 const RULE = runSpec({ allowedGroups: ["edge"], targetSelector: { matchLabels: { site: "basel" } } });
 const CAPABLE = ["https", "AptFullUpgradeV1"];

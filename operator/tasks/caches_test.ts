@@ -6,12 +6,9 @@ import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { RUN_ID, taskRun } from "../../testing/samples/task_samples.ts";
 import { IntentCache, RunCache } from "./caches.ts";
+import { pure } from "../../testing/pure.ts";
 
 const OTHER = "8d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 pure("RunCache: a name that was recreated is another run, and the one before it is deleted", () => {
   const cache = new RunCache();

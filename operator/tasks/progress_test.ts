@@ -2,10 +2,7 @@ import { assertEquals } from "@std/assert";
 import { planManifest } from "../../testing/samples/task_documents.ts";
 import type { TaskResult } from "../../fleet/tasks/workload.ts";
 import { RunProgress } from "./progress.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 const made = () => new RunProgress({ manifest: planManifest, canaries: ["c1", "c2"], others: ["d1", "d2", "d3"] });
 const ok: TaskResult = { kind: "succeeded", isLate: false };

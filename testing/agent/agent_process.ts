@@ -20,8 +20,9 @@ import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts
 import { fleetAccountsConfig } from "../servers/nats/server_config.ts";
 import { openTestBus, type TestBus } from "../servers/nats/test_bus.ts";
 import { waitUntil } from "../wait_until.ts";
+import { fromSource } from "../builds/from_source.ts";
+import { Child } from "../child_process.ts";
 
-const MAIN = new URL("../../agent/main.ts", import.meta.url).pathname;
 /** Login of the operator. */
 export const OPERATOR = { user: "operator", password: "operator-password" };
 /** Password of the device, which nothing may show. */
@@ -33,32 +34,8 @@ export function brokerConfig(password = DEVICE_PASSWORD): string {
 }
 
 /** One process of the agent. */
-export class AgentProcess {
+export class AgentProcess extends Child {
   readonly said: Notification[] = [];
-  output = "";
-  readonly #child: Deno.ChildProcess;
-  readonly #ended: Promise<number>;
-  #code: number | undefined;
-
-  constructor(child: Deno.ChildProcess) {
-    this.#child = child;
-    const read = async (stream: ReadableStream<Uint8Array>) => {
-      for await (const text of stream.pipeThrough(new TextDecoderStream())) this.output += text;
-    };
-    this.#ended = Promise.all([child.status, read(child.stderr), read(child.stdout)]).then(([{ code }]) => {
-      this.#code = code;
-      return code;
-    });
-  }
-
-  get pid(): number {
-    return this.#child.pid;
-  }
-
-  /** Its exit code, or undefined while it runs. */
-  get code(): number | undefined {
-    return this.#code;
-  }
 
   get ready(): boolean {
     return this.said.some(({ ready }) => ready === true);
@@ -70,24 +47,10 @@ export class AgentProcess {
 
   /** Waits until it is READY; what it printed is in the message when it ends instead. */
   async untilReady(): Promise<void> {
-    await waitUntil("READY", () => {
-      if (this.#code !== undefined) throw new Error(`the agent exited with ${this.#code}: ${this.output}`);
+    await waitUntil("READY", async () => {
+      await this.requireRunning();
       return this.ready;
     }, 60_000);
-  }
-
-  /** Waits until it ends; returns its exit code. */
-  async end(): Promise<number> {
-    return await this.#ended;
-  }
-
-  kill(signal: Deno.Signal): void {
-    if (this.#code === undefined) this.#child.kill(signal);
-  }
-
-  async stop(): Promise<number> {
-    this.kill("SIGTERM");
-    return await this.end();
   }
 }
 
@@ -188,25 +151,10 @@ export class ProcessDevice {
 
   /** Starts the agent; what it says at the notify socket counts for it when it names its process. */
   start(...args: string[]): AgentProcess {
-    const agent = new AgentProcess(
-      new Deno.Command(Deno.execPath(), {
-        args: [
-          "run",
-          "--quiet",
-          "--no-check",
-          "--no-prompt",
-          ...this.permissions,
-          MAIN,
-          "--config",
-          this.configPath,
-          ...args,
-        ],
-        env: { NOTIFY_SOCKET: this.#receiver.address, ...this.environment },
-        stdin: "null",
-        stdout: "piped",
-        stderr: "piped",
-      }).spawn(),
-    );
+    const agent = new AgentProcess({
+      command: fromSource("fleet-agent", ["--config", this.configPath, ...args], this.permissions),
+      env: { NOTIFY_SOCKET: this.#receiver.address, ...this.environment },
+    });
     this.#agents.push(agent);
     return agent;
   }

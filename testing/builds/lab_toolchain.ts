@@ -16,6 +16,7 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { type Architecture, ARCHITECTURES } from "../../contracts/formats.ts";
+import { runProgram, shellQuote } from "../run_program.ts";
 
 /** The deno of the base runtimes. */
 export const LAB_DENO_VERSION = "2.6.8";
@@ -113,12 +114,12 @@ async function baseRuntime(arch: Architecture, cacheDir: string, say: Say): Prom
   say(`fetching the base runtime for ${arch} with pip (35 MB)`);
   await publish(path, cacheDir, async (work) => {
     const platform = `manylinux_2_28_${arch}`;
-    await run("python3", [
+    await runProgram("python3", [
       ..."-m pip download --quiet --disable-pip-version-check --no-deps --only-binary=:all:".split(" "),
       ...["--platform", platform, "-d", work, CARRIER],
     ]);
     const wheel = nameIn(work, (name) => name.endsWith(".whl"));
-    await run("python3", ["-m", "zipfile", "-e", join(work, wheel), join(work, "wheel")]);
+    await runProgram("python3", ["-m", "zipfile", "-e", join(work, wheel), join(work, "wheel")]);
     const program = await Deno.readFile(await largestFile(join(work, "wheel")));
     const runtime = program.subarray(0, elfLength(program));
     const digest = digestOf(runtime);
@@ -156,7 +157,7 @@ async function denoOf(arch: Architecture, version: string, path: string, say: Sa
   say(`fetching deno ${version} for ${arch} with npm (45 MB)`);
   const name = `@deno/linux-${NPM_ARCHITECTURES[arch]}-glibc`;
   await publish(path, cacheDir, async (work) => {
-    await run("npm", [
+    await runProgram("npm", [
       // Forced: npm refuses packages of another architecture.
       ..."install --force --no-save --ignore-scripts --no-audit --no-fund --loglevel=error --prefix".split(" "),
       ...[work, "--cache", join(work, "cache"), `${name}@${version}`],
@@ -178,9 +179,9 @@ async function emulatorOf(
     const cross = DEB_ARCHITECTURES[arch];
     await publish(path, cacheDir, async (work) => {
       const packages = ["qemu-user-static", `libc6-${cross}-cross`, `libgcc-s1-${cross}-cross`];
-      await run("apt-get", ["-qq", "-o", "APT::Sandbox::User=root", "download", ...packages], work);
+      await runProgram("apt-get", ["-qq", "-o", "APT::Sandbox::User=root", "download", ...packages], { cwd: work });
       for (const { name } of [...Deno.readDirSync(work)].filter((entry) => entry.name.endsWith(".deb"))) {
-        await run("dpkg-deb", ["-x", join(work, name), join(work, "root")]);
+        await runProgram("dpkg-deb", ["-x", join(work, name), join(work, "root")]);
       }
       return join(work, "root");
     });
@@ -200,16 +201,6 @@ async function publish(path: string, cacheDir: string, make: (work: string) => P
   } finally {
     await Deno.remove(work, { recursive: true });
   }
-}
-
-async function run(command: string, args: string[], cwd?: string): Promise<void> {
-  const { success, stderr } = await new Deno.Command(command, {
-    args,
-    stdin: "null",
-    ...(cwd === undefined ? {} : { cwd }),
-  }).output();
-  if (success) return;
-  throw new Error(`Cannot run ${command} ${args.at(-1)}: ${new TextDecoder().decode(stderr).trim()}`);
 }
 
 async function exists(path: string): Promise<boolean> {
@@ -236,10 +227,6 @@ async function largestFile(folder: string): Promise<string> {
   };
   await walk(folder);
   return largest.path;
-}
-
-function shellQuote(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`;
 }
 
 if (import.meta.main) {

@@ -16,8 +16,8 @@ import {
   type ProcessService,
   type ProcessServiceBounds,
 } from "../../updater/services/supervisor/process_service.ts";
-import type { ServiceSubject } from "../../tests/conformance/service_manager.ts";
 import type { ServiceProgram } from "./service_program.ts";
+import type { ServiceSubject } from "./service_subject.ts";
 
 const PROGRAM = fileURLToPath(new URL("./service_program_main.ts", import.meta.url));
 

@@ -73,9 +73,9 @@ export class FleetOperator implements AsyncDisposable {
   }
 
   /** Starts it; nothing happens while it runs. */
-  start(): void {
-    if (this.#child !== null && !this.#child.hasEnded) return;
-    this.#child = startChild({ command: [this.#program, "--config", this.configFile], logFile: this.logFile });
+  start(): Child {
+    if (this.#child !== null && !this.#child.hasEnded) return this.#child;
+    return this.#child = startChild({ command: [this.#program, "--config", this.configFile], logFile: this.logFile });
   }
 
   /** Its process, while one was started. */

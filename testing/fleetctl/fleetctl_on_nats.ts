@@ -4,21 +4,18 @@
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
-import { PROGRAMS } from "../../build/programs.ts";
 import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
+import { fromSource } from "../builds/from_source.ts";
+import { type ProgramResult, tryProgram } from "../run_program.ts";
 
 const USER = "ops";
 const PASSWORD = "correct horse battery staple";
-const ROOT = new URL("../../", import.meta.url).pathname;
 
 /** What a run of the program left. */
-export interface FleetctlRun {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
+export interface FleetctlRun extends ProgramResult {
   readonly durationMs: number;
 }
 
@@ -87,18 +84,20 @@ export class FleetctlOnNats {
   /** Runs the program to its end. */
   async run(args: readonly string[], options: FleetctlOptions = {}): Promise<FleetctlRun> {
     const startMs = performance.now();
-    const child = this.spawn(args, options);
-    const writer = child.stdin.getWriter();
-    await writer.write(new TextEncoder().encode(options.stdin ?? "")).catch(() => {});
-    await writer.close().catch(() => {});
-    const { code, stdout, stderr } = await child.output();
-    return { code, out: decode(stdout), err: decode(stderr), durationMs: performance.now() - startMs };
+    const [program, ...rest] = fromSource("fleetctl", args, options.permissions);
+    const result = await tryProgram(program, rest, {
+      env: this.environment(options),
+      clearEnv: true,
+      stdin: options.stdin ?? "",
+    });
+    return { ...result, durationMs: performance.now() - startMs };
   }
 
   /** Starts the program. */
   spawn(args: readonly string[], options: FleetctlOptions = {}): Deno.ChildProcess {
-    return new Deno.Command(Deno.execPath(), {
-      args: [...fleetctlArgs(options.permissions), ...args],
+    const [program, ...rest] = fromSource("fleetctl", args, options.permissions);
+    return new Deno.Command(program, {
+      args: rest,
       env: this.environment(options),
       clearEnv: true,
       stdin: "piped",
@@ -119,16 +118,6 @@ export class FleetctlOnNats {
     await this.server.stop();
     await Deno.remove(this.directory, { recursive: true });
   }
-}
-
-/** Arguments of `deno` that run the program as it is shipped. */
-export function fleetctlArgs(permissions = PROGRAMS.fleetctl.permissions): string[] {
-  const { entryPoint } = PROGRAMS.fleetctl;
-  return ["run", "--quiet", "--no-prompt", "--cached-only", ...permissions, `${ROOT}${entryPoint}`];
-}
-
-function decode(bytes: Uint8Array): string {
-  return new TextDecoder().decode(bytes);
 }
 
 /**

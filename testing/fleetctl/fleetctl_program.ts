@@ -4,8 +4,8 @@
  * @module
  */
 import { buildScript } from "../../build/script_form.ts";
-import { waitUntil } from "../wait_until.ts";
 import { type Child, startChild } from "../child_process.ts";
+import { type ProgramResult, tryProgram } from "../run_program.ts";
 
 /** What it is set up with. */
 export interface FleetctlSetup {
@@ -23,13 +23,6 @@ export interface FleetctlSetup {
   readonly program?: string;
 }
 
-/** What a run of it left. */
-export interface FleetctlResult {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
-}
-
 export interface RunningDashboard extends AsyncDisposable {
   readonly url: string;
   readonly child: Child;
@@ -40,11 +33,7 @@ export async function startDashboard(command: readonly string[], logFile: string
   await Deno.writeTextFile(logFile, "", { mode: 0o600 });
   const child = startChild({ command, logFile });
   try {
-    const [, address, port] = await waitUntil("the dashboard's address", async () => {
-      const log = await Deno.readTextFile(logFile);
-      if (child.hasEnded) throw new Error(`Cannot start the dashboard: ${log}`);
-      return /^(http:\S+)\n|"port":(\d+)/m.exec(log);
-    }, 60_000);
+    const [, address, port] = await child.printed(/^(http:\S+)\n|"port":(\d+)/m);
     return {
       url: address ?? `http://127.0.0.1:${port}`,
       child,
@@ -105,18 +94,13 @@ export class FleetctlProgram {
   async run(
     args: readonly string[],
     options: { readonly cwd?: string; readonly signal?: AbortSignal } = {},
-  ): Promise<FleetctlResult> {
+  ): Promise<ProgramResult> {
     // The variables of whoever runs this go before a configuration file.
     const inherited = Object.entries(Deno.env.toObject()).filter(([name]) => !name.startsWith("FLEETCTL_"));
-    const { code, stdout, stderr } = await new Deno.Command(this.path, {
-      args: [...args],
+    return await tryProgram(this.path, args, {
       clearEnv: true,
       env: { ...Object.fromEntries(inherited), FLEETCTL_CONFIG: this.configFile, NO_COLOR: "1" },
       ...options,
-      stdin: "null",
-      stdout: "piped",
-      stderr: "piped",
-    }).output();
-    return { code, out: new TextDecoder().decode(stdout), err: new TextDecoder().decode(stderr) };
+    });
   }
 }

@@ -34,8 +34,3 @@ export async function fails(line: string, exitCode: number, ...messages: string[
 export function asAdmin({ dir }: { readonly dir: string }): string {
   return `--config ${dir}/admins/admin/fleetctl.json`;
 }
-
-export async function tempFolder() {
-  const dir = await Deno.makeTempDir();
-  return { dir, [Symbol.asyncDispose]: () => Deno.remove(dir, { recursive: true }) };
-}

@@ -1,5 +1,5 @@
 /**
- * A broker, operators and scripted devices for the tests of the operator.
+ * Operators and scripted devices in the test's process, on any broker.
  *
  * @module
  */
@@ -16,27 +16,25 @@ import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../lib/log.ts";
-import { deviceSpecGroups } from "../../operator/cache/group_source.ts";
-import { Operator, type OperatorOptions } from "../../operator/operator.ts";
+import type { Operator, OperatorOptions } from "../../operator/operator.ts";
 import { DyingBus } from "../fakes/dying_bus.ts";
 import { deployment, release } from "../samples/operator_samples.ts";
 import { type DeviceScript, ScriptedDevice } from "../scripted/scripted_device.ts";
 import { ScriptedWorkloads, type WorkloadScript } from "../scripted/scripted_workloads.ts";
 import { waitUntil } from "../wait_until.ts";
+import { startControllers } from "./start_operator.ts";
 
 /** Makes connections to one broker. */
 export interface BrokerAccess {
   /** Copies of each bucket. Default 1. */
   readonly replicas?: number;
   connect(): Promise<Bus & BusAdmin>;
-  close(): Promise<void>;
+  /** Ends the broker, if the fleet owns it. */
+  close?(): Promise<void>;
 }
 
-/** Times that suit a test. */
-export const TEST_BOUNDS = { heartbeatIntervalMs: 100, staleAfterMs: 1_000, lostAfterMs: 1_500 };
-
 /** A fleet under test. Its end ends everything that it started. */
-export class InProcessFleet {
+export class InProcessFleet implements AsyncDisposable {
   readonly bus: Bus & BusAdmin;
   readonly store: ResourceStore;
   readonly devices = new Map<string, ScriptedDevice>();
@@ -69,28 +67,19 @@ export class InProcessFleet {
   async operator(changes: Partial<OperatorOptions> = {}): Promise<() => Promise<void>> {
     const bus = await this.#broker.connect();
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
-    const stopping = new AbortController();
-    const operator = new Operator({
-      bus,
-      admin: bus,
+    const controllers = startControllers(bus, {
       buckets: { specs: BUCKET_SPECS, fleetSize: 1_000, replicas: this.#broker.replicas ?? 1 },
       store,
-      groups: deviceSpecGroups,
-      bounds: TEST_BOUNDS,
-      statusWriteIntervalMs: 20,
-      foreignWriteSettleMs: 100,
       log: createLogger({ sink: (line) => this.lines.push(line), format: "json", level: "debug" }),
       ...changes,
     });
-    this.operators.push(operator);
-    const running = operator.run(stopping.signal).finally(() => bus.close());
-    const onEnd = () => stopping.abort();
-    this.#ending.signal.addEventListener("abort", onEnd, { once: true });
+    this.operators.push(controllers.operator);
+    const running = controllers.running.finally(() => bus.close());
+    const stop = async () => void await Promise.all([controllers[Symbol.asyncDispose](), running]);
+    // A failure is reported by close().
+    this.#ending.signal.addEventListener("abort", () => void stop().catch(() => {}), { once: true });
     this.#running.push(running);
-    return async () => {
-      stopping.abort();
-      await running;
-    };
+    return stop;
   }
 
   /** Starts an operator that dies at its n-th write. @returns its bus, which says when it is dead, and how to stop it */
@@ -262,7 +251,11 @@ export class InProcessFleet {
     this.#ending.abort();
     await Promise.all(this.#running);
     await this.bus.close();
-    await this.#broker.close();
+    await this.#broker.close?.();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 }
 

@@ -7,7 +7,6 @@ import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { SystemUpgradePhase } from "../../contracts/system_upgrade.ts";
 import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/alarms.ts";
-import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { keepAlarm } from "../../operator/control_plane/alarms.ts";
@@ -20,6 +19,7 @@ import { FIRST_HEARTBEAT, ScriptedSystem, systemStatus } from "../scripted/scrip
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { samplesOf } from "../servers/prometheus/promtool.ts";
 import { waitUntil } from "../wait_until.ts";
+import { natsBroker } from "./brokers.ts";
 import { CAPABLE } from "./fleet_tasks.ts";
 import { InProcessFleet } from "./in_process_fleet.ts";
 
@@ -40,8 +40,7 @@ export class ScrapedFleet implements AsyncDisposable {
 
   static async open(): Promise<ScrapedFleet> {
     const server = await startNatsServer();
-    const connect = () => connectAdminBus({ servers: [server.url], name: "metrics-test", auth: { kind: "none" } });
-    return new ScrapedFleet(await InProcessFleet.open({ connect, close: () => server.stop() }), server);
+    return new ScrapedFleet(await InProcessFleet.open(natsBroker(server)), server);
   }
 
   /** @returns a function that stops it */

@@ -93,14 +93,11 @@ import { REPAIR_TIMEOUT_MS } from "../../updater/commands/socket_client.ts";
 import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../updater/socket/connection.ts";
 import { SOCKET_UPGRADE_WAITERS_MAX } from "../../updater/socket/server.ts";
 import { productNumbers } from "./product_numbers.ts";
+import { pure } from "../../testing/pure.ts";
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60_000;
 const MIB = 1_048_576;
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
 
 pure("limits: the upgrade protocol's values are pinned", () => {
   assertEquals([HTTPS_CONNECT_TIMEOUT_MS, HTTPS_REQUEST_TIMEOUT_MS], [15 * SECOND_MS, 5 * MINUTE_MS]);

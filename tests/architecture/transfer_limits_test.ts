@@ -39,10 +39,7 @@ import {
   REBOOT_SHOWS_WITHIN_MS,
   REBOOT_UNDER_WAY_MS,
 } from "../../updater/system_upgrade/linux_host.ts";
-
-function pure(name: string, fn: () => void): void {
-  Deno.test({ name, permissions: "none", fn });
-}
+import { pure } from "../../testing/pure.ts";
 
 pure("limits of artifacts: what the design fixes", () => {
   assertEquals([OCI_MANIFEST_MAX_BYTES, OCI_REDIRECTS_MAX], [1_048_576, 3]);

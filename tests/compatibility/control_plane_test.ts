@@ -12,19 +12,21 @@ import { startChild } from "../../testing/child_process.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { asAdmin, fleetctl, succeeds, tempFolder } from "../../testing/fleetctl/run_command.ts";
+import { asAdmin, fleetctl, succeeds } from "../../testing/fleetctl/run_command.ts";
+import { freePort } from "../../testing/free_port.ts";
 import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import { adminLogin } from "../../testing/servers/kubernetes/fleet_namespace.ts";
-import { freePort, startControlPlane } from "../../testing/servers/nats/control_plane.ts";
+import { startControlPlane } from "../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../testing/servers/nats/nats_server.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
 import { type EarlierRelease, LATER_RELEASES, nameOf, testWithRelease } from "./earlier_release.ts";
 import { operatorLogin, runWell, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
+import { tryProgram } from "../../testing/run_program.ts";
 
 async function earlierFleetctl({ programs }: EarlierRelease, line: string): Promise<void> {
-  const { code, stderr } = await new Deno.Command(programs.fleetctl.path, { args: line.split(" "), stdin: "null" })
-    .output();
-  assertEquals(code, 0, `${line}: ${new TextDecoder().decode(stderr)}`);
+  const { code, err } = await tryProgram(programs.fleetctl.path, line.split(" "));
+  assertEquals(code, 0, `${line}: ${err}`);
 }
 
 async function storedExport(name: string) {

@@ -10,6 +10,7 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import type { BuiltScript } from "../../build/script_form.ts";
+import { runProgram } from "../../testing/run_program.ts";
 
 export const FIRST_RELEASE = "7da08101db5b4378b1e6a4a104b823c41be92293";
 
@@ -49,17 +50,11 @@ interface Manifest {
   readonly artifacts: readonly (BuiltScript & { readonly program: ProgramName })[];
 }
 
-export async function run(command: string, args: readonly string[], cwd: string): Promise<string> {
-  const { stderr, stdout, success } = await new Deno.Command(command, { args: [...args], cwd, stdin: "null" }).output();
-  if (success) return new TextDecoder().decode(stdout);
-  throw new Error(`Cannot run ${command} ${args[0]}: ${new TextDecoder().decode(stderr).trim()}`);
-}
-
 /** Why the release cannot be built here; null where it can, or has been. */
 async function missingHistory(commit: string): Promise<string | null> {
   if (await isFolder(folderOf(commit))) return null;
   try {
-    await run("git", ["cat-file", "-e", `${commit}^{commit}`], REPOSITORY_ROOT);
+    await runProgram("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: REPOSITORY_ROOT });
     return null;
   } catch (error) {
     return `no history with release ${nameOf(commit)} here, as a full clone has it: ${errorText(error)}`;
@@ -89,11 +84,11 @@ export async function buildRelease(commit: string): Promise<EarlierRelease> {
     try {
       const source = join(temp, "source");
       await Deno.mkdir(source);
-      await run("git", ["archive", "--output", join(temp, "source.tar"), commit], REPOSITORY_ROOT);
-      await run("tar", ["-xf", join(temp, "source.tar"), "-C", source], temp);
+      await runProgram("git", ["archive", "--output", join(temp, "source.tar"), commit], { cwd: REPOSITORY_ROOT });
+      await runProgram("tar", ["-xf", join(temp, "source.tar"), "-C", source], { cwd: temp });
       const main = join(source, "build", "main.ts");
       const options = ["--format", "script", "--deno", Deno.execPath(), "--out", join(temp, "release")];
-      await run(Deno.execPath(), ["run", "--quiet", "--allow-all", main, ...options], source);
+      await runProgram(Deno.execPath(), ["run", "--quiet", "--allow-all", main, ...options], { cwd: source });
       // Two runs at once build one each, and the first one stays.
       await Deno.rename(temp, folder).catch(async (error) => {
         if (!await isFolder(folder)) throw error;

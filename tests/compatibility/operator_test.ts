@@ -1,6 +1,5 @@
 /** The operator of the earlier release beside today's agents and `fleetctl`, and the two operators after one another. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { pathToFileURL } from "node:url";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
@@ -11,13 +10,14 @@ import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
+import { importTestSupport } from "./earlier_test_support.ts";
 
 /** A fleet with the rights and the operator of the earlier release, which runs, today's, which does not yet, and `fleetctl` of both releases. */
-async function startFleet({ programs, source }: EarlierRelease, deviceIds: readonly string[]) {
+async function startFleet(release: EarlierRelease, deviceIds: readonly string[]) {
+  const { programs } = release;
   // Who runs a fleet gives devices their rights once, and again when a release needs others.
-  const { fleetAccountsConfig: accounts }: typeof import("../../testing/servers/nats/server_config.ts") = await import(
-    pathToFileURL(`${source}/tests/nats/server_config.ts`).href
-  );
+  const { fleetAccountsConfig: accounts }: typeof import("../../testing/servers/nats/server_config.ts") =
+    await importTestSupport(release, "server_config.ts");
   const devices = Object.fromEntries(deviceIds.map((id) => [id, {}]));
   const mixed = await MixedFleet.start({ devices, operator: programs["fleet-operator"], accounts });
   const login = operatorLogin(mixed.fleet);

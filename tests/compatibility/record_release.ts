@@ -15,9 +15,10 @@ import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { buildRelease, type EarlierRelease, FIXTURES, importFrom, nameOf } from "./earlier_release.ts";
+import { buildRelease, type EarlierRelease, FIXTURES, nameOf } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
+import { importTestSupport } from "./earlier_test_support.ts";
 
 const [commit = ""] = Deno.args;
 if (!/^[0-9a-f]{40}$/.test(commit)) {
@@ -26,18 +27,9 @@ if (!/^[0-9a-f]{40}$/.test(commit)) {
 
 /** The modules that play what cannot run here are the release's own, too. */
 async function modulesOf(release: EarlierRelease) {
-  const load = (path: string) => importFrom(release, path);
-  const [builds, device, disk, machine, system] = await Promise.all([
-    load("tests/fleet/agent_builds.ts"),
-    load("tests/fakes/scripted_device.ts"),
-    load("tests/fakes/memory_file_system.ts"),
-    // The first release has it in another folder.
-    load("tests/simulation/system_upgrade/simulated_machine.ts").catch(() =>
-      load("tests/system_upgrade/simulated_machine.ts")
-    ),
-    load("tests/fakes/scripted_system.ts"),
-  ]);
-  return { ...builds, ...device, ...disk, ...machine, ...system } as
+  const names = ["agent_builds", "scripted_device", "memory_file_system", "simulated_machine", "scripted_system"];
+  const modules = await Promise.all(names.map((name) => importTestSupport(release, `${name}.ts`)));
+  return Object.assign({}, ...modules) as
     & typeof import("../../testing/builds/agent_builds.ts")
     & typeof import("../../testing/scripted/scripted_device.ts")
     & typeof import("../../testing/fakes/memory_file_system.ts")

@@ -1,15 +1,16 @@
 /** The wire documents of both releases, each read by the other one: a fleet is of two releases for as long as it takes. */
 import { assert, assertObjectMatch } from "@std/assert";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { WIRE_SAMPLES, type WireSample } from "../../testing/samples/wire_samples.ts";
-import { testWithRelease } from "./earlier_release.ts";
+import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
+import { importTestSupport } from "./earlier_test_support.ts";
 
-async function samplesOf(source: string): Promise<ReadonlyMap<string, WireSample>> {
-  const { WIRE_SAMPLES: samples }: { readonly WIRE_SAMPLES: readonly WireSample[] } = await import(
-    pathToFileURL(join(source, "tests/golden/wire_samples.ts")).href
+async function samplesOf(release: EarlierRelease): Promise<ReadonlyMap<string, WireSample>> {
+  const { WIRE_SAMPLES: samples }: { readonly WIRE_SAMPLES: readonly WireSample[] } = await importTestSupport(
+    release,
+    "wire_samples.ts",
   );
   return new Map(samples.map((sample) => [sample.name, sample]));
 }
@@ -22,18 +23,18 @@ async function read(reader: WireSample, writersSource: string): Promise<Record<s
 
 testWithRelease(
   "today's programs read every document that the earlier release sends, and miss nothing in it",
-  async ({ source }) => {
+  async (release) => {
     const today = new Map(WIRE_SAMPLES.map((sample) => [sample.name, sample]));
-    for (const [name, earlier] of await samplesOf(source)) {
+    for (const [name, earlier] of await samplesOf(release)) {
       const reader = today.get(name);
       assert(reader !== undefined, `${name} has no sample any more`);
-      assertObjectMatch(await read(reader, source), await read(earlier, source), name);
+      assertObjectMatch(await read(reader, release.source), await read(earlier, release.source), name);
     }
   },
 );
 
-testWithRelease("the earlier release reads every document that today's programs send", async ({ source }) => {
-  const earlier = await samplesOf(source);
+testWithRelease("the earlier release reads every document that today's programs send", async (release) => {
+  const earlier = await samplesOf(release);
   for (const { name } of WIRE_SAMPLES) {
     const reader = earlier.get(name);
     // A document that is new has no reader there.

@@ -3,9 +3,8 @@
  *
  * @module
  */
-import { assert, assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
 import { BUCKET_KEY_MAX_CHARS } from "../../contracts/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
@@ -19,6 +18,7 @@ import {
   text,
   WatchTaker,
 } from "../../testing/conformance/bus_subject.ts";
+import { codeOf } from "../../testing/assert/rejection.ts";
 
 const FLEET_SIZE = 10;
 
@@ -45,10 +45,6 @@ export function testBus(adapter: string, open: () => Promise<BusSubject>): void 
   testBuckets(test);
   testBusFaults(test);
   testBusSpace(test);
-}
-
-async function codeOf(work: () => Promise<unknown>): Promise<string> {
-  return (await assertRejects(work, FleetError)).code;
 }
 
 function infoBucket(world: BusSubject): Promise<KvBucket> {

@@ -3,15 +3,11 @@
  *
  * @module
  */
-import { assert, assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
-import { FleetError } from "../../contracts/errors.ts";
 import type { BusStatus } from "../../lib/bus/port.ts";
 import { bytes, type RegisterTest, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
-
-async function errorOf(work: () => Promise<unknown>): Promise<FleetError> {
-  return await assertRejects(work, FleetError);
-}
+import { errorOf } from "../../testing/assert/rejection.ts";
 
 /** Registers the part of the suite that is about faults. */
 export function testBusFaults(test: RegisterTest): void {

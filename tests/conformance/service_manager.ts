@@ -5,36 +5,16 @@
  * @module
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertNotEquals } from "@std/assert";
-import type { ServiceManager, StartOutcome } from "../../updater/agent_upgrade/ports.ts";
+import type { StartOutcome } from "../../updater/agent_upgrade/ports.ts";
 import type { ServiceProgram } from "../../testing/conformance/service_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
+import {
+  CALM,
+  type ServiceSubject,
+  type SubjectBounds,
+  type SubjectFactory,
+} from "../../testing/conformance/service_subject.ts";
 
-/** A service manager with its one service, not running. */
-export interface ServiceSubject extends AsyncDisposable {
-  readonly manager: ServiceManager;
-  /** What the service's program does from its next start on. */
-  use(program: ServiceProgram): Promise<void>;
-  /** Kills the running main process. */
-  crash(): Promise<void>;
-  /** How often the program has been started. */
-  starts(): Promise<number>;
-  /** Living processes of the service. */
-  living(): Promise<number>;
-}
-
-/** Bounds that a case asks for, in ms. */
-export interface SubjectBounds {
-  readonly startTimeoutMs: number;
-  readonly stopTimeoutMs: number;
-  readonly restartDelayMs: number;
-}
-
-/** Makes subjects. */
-export type SubjectFactory = (bounds: SubjectBounds) => Promise<ServiceSubject>;
-
-/** Generous: no case that ends otherwise may run into them on a busy machine. */
-/** Times that no service of the suite meets. */
-export const CALM: SubjectBounds = { startTimeoutMs: 30_000, stopTimeoutMs: 30_000, restartDelayMs: 20 };
 /** Long enough for a program to say its status first. */
 const SHORT_MS = 2_000;
 const READY: ServiceProgram = { does: "ready" };

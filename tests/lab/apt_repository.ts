@@ -7,8 +7,8 @@
 import { createHash } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
+import { runProgram } from "../../testing/run_program.ts";
 import { endingWithUs, makeRunFolder, removeRunFolder } from "./run_folder.ts";
-import { runProgram } from "./run_program.ts";
 
 /** A package. */
 export interface LabPackage {
@@ -46,7 +46,7 @@ const RUN_GPG =
 
 function gpg(keyFolder: string, args: readonly string[], stdin?: string): Promise<string> {
   const command = endingWithUs(["sh", "-euc", RUN_GPG, "sh", keyFolder, "--batch", ...args]);
-  return runProgram(command.program, command.args, stdin);
+  return runProgram(command.program, command.args, { stdin });
 }
 
 interface BuiltPackage {

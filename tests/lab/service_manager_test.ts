@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
-import { CALM, testServiceManager } from "../conformance/service_manager.ts";
+import { CALM } from "../../testing/conformance/service_subject.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
+import { testServiceManager } from "../conformance/service_manager.ts";
 import { LAB_SYSTEMS } from "./lab_image.ts";
 import { deviceTest, labProblem } from "./lab_machine.ts";
 import { createSystemdSubject, SharedDevice } from "./systemd_subject.ts";

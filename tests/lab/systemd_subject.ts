@@ -6,11 +6,11 @@
 import { fileURLToPath } from "node:url";
 import { systemClock } from "../../lib/deadline.ts";
 import { createLogger } from "../../lib/log.ts";
+import { programEnvironment, programScript } from "../../testing/conformance/process_service_subject.ts";
+import type { ServiceSubject, SubjectBounds } from "../../testing/conformance/service_subject.ts";
 import { runBounded } from "../../updater/services/run_bounded.ts";
 import { systemTool } from "../../updater/services/systemd/system_tool.ts";
 import { isPopulated, systemdService } from "../../updater/services/systemd/systemd_service.ts";
-import type { ServiceSubject, SubjectBounds } from "../conformance/service_manager.ts";
-import { programEnvironment, programScript } from "../../testing/conformance/process_service_subject.ts";
 import { LabDevice } from "./lab_device.ts";
 import type { LabSystem } from "./lab_image.ts";
 

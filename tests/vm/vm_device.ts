@@ -5,14 +5,15 @@
  *
  * @module
  */
+import { freePort } from "../../testing/free_port.ts";
+import { runProgram, shellQuote } from "../../testing/run_program.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { Device, type DeviceKind, type DeviceRun, type LabDeviceOptions } from "../lab/device.ts";
 import { type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
-import { runProgram } from "../lab/run_program.ts";
-import { waitUntil } from "../../testing/wait_until.ts";
 import { machineCommand, type VmBoot } from "./vm_hardware.ts";
 import { GUEST_PORTS, SHARED_FOLDER, vmImage } from "./vm_image.ts";
-import { bridgeSocket, freePort, runScript, sendFiles, shellQuote } from "./vm_wires.ts";
+import { bridgeSocket, runScript, sendFiles } from "./vm_wires.ts";
 
 const BOOT_TIMEOUT_MS = 1_800_000;
 const POWEROFF_TIMEOUT_MS = 1_800_000;

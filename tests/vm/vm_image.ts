@@ -5,10 +5,10 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
+import { runProgram } from "../../testing/run_program.ts";
+import { BASE_PACKAGES, bootstrap, type LabSystem, systemArchitecture } from "../lab/lab_image.ts";
 import { labCache, makeRunFolder, removeRunFolder } from "../lab/run_folder.ts";
-import { runProgram } from "../lab/run_program.ts";
 import { CARD_RECIPE, writeCard } from "./raspberry_pi/card.ts";
 
 /** Ports on which a device lets this machine in. */

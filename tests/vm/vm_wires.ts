@@ -6,17 +6,6 @@
  */
 import type { DeviceRun } from "../lab/device.ts";
 
-/** A port of the loopback interface that is free now. */
-export function freePort(): number {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return listener.addr.port;
-}
-
-/** A word as a shell reads it back. */
-export function shellQuote(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`;
-}
-
 /** Bounds of a command. */
 export interface RunBounds {
   readonly stdin: string;

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { bridgeSocket, readRun, runScript, sendFiles, shellQuote, wrapCommand } from "./vm_wires.ts";
+import { shellQuote } from "../../testing/run_program.ts";
+import { bridgeSocket, readRun, runScript, sendFiles, wrapCommand } from "./vm_wires.ts";
 
 const encoder = new TextEncoder();
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Child, startChild } from "../../child_process.ts";
+import { startChild } from "../../child_process.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { type FaultProxy, startFaultProxy } from "./fault_proxy.ts";
 
@@ -29,11 +29,10 @@ export async function startServerProcess(
   socketPath: string,
 ): Promise<ServerProcess> {
   const logFile = `${directory}/output.log`;
-  const child: Child = startChild({ command, logFile });
-  const log = () => Deno.readTextFile(logFile).catch(() => "");
+  const child = startChild({ command, logFile });
   try {
     await waitUntil(`${command[0]} to listen`, async () => {
-      if (child.hasEnded) throw new Error(`${command[0]} has ended: ${await log()}`);
+      await child.requireRunning();
       try {
         (await Deno.connect({ transport: "unix", path: socketPath })).close();
         return true;
@@ -49,7 +48,7 @@ export async function startServerProcess(
   return {
     proxy,
     host: `localhost:${proxy.port}`,
-    log,
+    log: () => child.log(),
     async [Symbol.asyncDispose]() {
       await proxy[Symbol.asyncDispose]();
       await child.stop();

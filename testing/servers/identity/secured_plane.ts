@@ -6,7 +6,6 @@
 import { buildScript } from "../../../build/script_form.ts";
 import { type Child, startChild } from "../../child_process.ts";
 import { type ControlPlaneOptions, startControlPlane } from "../nats/control_plane.ts";
-import { waitUntil } from "../../wait_until.ts";
 import { TestIssuer } from "./test_issuer.ts";
 
 export type SecuredPlane = Awaited<ReturnType<typeof startSecuredPlane>>;
@@ -26,12 +25,8 @@ export async function startSecuredPlane(options: ControlPlaneOptions = {}) {
     await buildScript({ program: "fleet-operator", version: "1.0.0", outPath });
     await Deno.writeTextFile(logFile, "");
     const child = startChild({ command: [outPath, "auth-callout", "--config", calloutConfig], logFile });
-    owned.defer(async () => void await child.stop());
-    await waitUntil("the auth callout", async () => {
-      const log = await Deno.readTextFile(logFile);
-      if (child.hasEnded) throw new Error(`Cannot start the auth callout: ${log}`);
-      return log.includes("auth callout started");
-    }, 60_000);
+    owned.use(child);
+    await child.printed(/auth callout started/);
     return child;
   }
   return { ...plane, issuer, calloutConfig, startCalloutProcess, [Symbol.asyncDispose]: () => owned.disposeAsync() };

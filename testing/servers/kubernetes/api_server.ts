@@ -5,9 +5,9 @@
  * @module
  */
 import { findProgram } from "../../find_program.ts";
+import { freePort } from "../../free_port.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { createTestAuthority, type ServerCertificate } from "../https/test_authority.ts";
-import { freePort } from "../../../tests/vm/vm_wires.ts";
 
 const SEARCH_PATH = `${import.meta.dirname}/../../../.tools/bin:${Deno.env.get("PATH") ?? ""}`;
 const START_TIMEOUT_MS = 180_000;

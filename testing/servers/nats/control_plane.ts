@@ -66,9 +66,3 @@ export async function startControlPlane(
     [Symbol.asyncDispose]: () => owned.disposeAsync(),
   };
 }
-
-/** For a configuration that must name its port before the server starts. */
-export function freePort(except?: number): number {
-  using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
-  return listener.addr.port === except ? freePort() : listener.addr.port;
-}

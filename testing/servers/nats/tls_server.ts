@@ -16,7 +16,11 @@ import { tlsConfig } from "./server_config.ts";
 export type TlsServerOptions =
   & IssueOptions
   & Pick<NatsServerOptions, "config" | "jetStream">
-  & { readonly expired?: boolean };
+  & {
+    readonly expired?: boolean;
+    /** Where its directory is made. Default among the temporary files */
+    readonly parent?: string;
+  };
 
 /** A running server with TLS. */
 export interface TlsNatsServer extends AsyncDisposable {
@@ -40,9 +44,9 @@ export interface TlsNatsServer extends AsyncDisposable {
  * @param options What its certificate says
  */
 export async function startTlsNatsServer(options: TlsServerOptions = {}): Promise<TlsNatsServer> {
-  const { config = "", expired = false, jetStream = false, ...issue } = options;
+  const { config = "", expired = false, jetStream = false, parent, ...issue } = options;
   const authority = await createTestAuthority();
-  const directory = await Deno.makeTempDir({ prefix: "nats-tls-" });
+  const directory = await Deno.makeTempDir({ prefix: "nats-tls-", ...(parent === undefined ? {} : { dir: parent }) });
   const [caFile, certFile, keyFile] = [`${directory}/ca.pem`, `${directory}/cert.pem`, `${directory}/key.pem`];
   const show = async ({ cert, key }: ServerCertificate) => {
     await Deno.writeTextFile(certFile, cert);
@@ -51,7 +55,7 @@ export async function startTlsNatsServer(options: TlsServerOptions = {}): Promis
   await Deno.writeTextFile(caFile, authority.caCert);
   await show(expired ? await authority.issueExpired() : await authority.issue(issue));
   const tls = tlsConfig({ certFile, keyFile });
-  const server = await startNatsServer({ jetStream, config: `${config}\n${tls}` });
+  const server = await startNatsServer({ directory: `${directory}/server`, jetStream, config: `${config}\n${tls}` });
   return {
     server,
     url: `tls://localhost:${server.port}`,

@@ -6,6 +6,7 @@
 import { assert } from "@std/assert";
 import { fileURLToPath } from "node:url";
 import { parse } from "yaml";
+import { tryProgram } from "../../run_program.ts";
 
 export const DEPLOY = fileURLToPath(new URL("../../../deploy/prometheus/", import.meta.url));
 
@@ -26,14 +27,9 @@ export const RULES: ReadonlyMap<string, Rule> = new Map(
 
 /** Runs promtool or amtool, which must succeed. */
 export async function runTool(program: string, args: string[], input = ""): Promise<string> {
-  const child = new Deno.Command(program, { args, stdin: "piped", stdout: "piped", stderr: "piped" }).spawn();
-  const [{ stderr, stdout, success }] = await Promise.all([
-    child.output(),
-    new Blob([input]).stream().pipeTo(child.stdin),
-  ]);
-  const output = await new Blob([stdout, stderr]).text();
-  assert(success, output);
-  return output;
+  const { code, out, err } = await tryProgram(program, args, { stdin: input });
+  assert(code === 0, out + err);
+  return out + err;
 }
 
 /** A scrape's values by series, without the prefix. */

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { sourcePaths } from "../../../build/source_tree.ts";
+import { inTempDir } from "../../../testing/temp_files.ts";
 
 const MAIN = new URL("../../../build/main.ts", import.meta.url).pathname;
 
@@ -12,15 +13,6 @@ async function build(outDir: string, args: string[], env: Record<string, string>
     stdin: "null",
   }).output();
   return { code, out: new TextDecoder().decode(stdout), err: new TextDecoder().decode(stderr) };
-}
-
-async function inTempDir(fn: (dir: string) => Promise<void>): Promise<void> {
-  const dir = await Deno.makeTempDir();
-  try {
-    await fn(dir);
-  } finally {
-    await Deno.remove(dir, { recursive: true });
-  }
 }
 
 Deno.test("a release folder holds what its manifest and its sums say, and the same bytes every time", () =>

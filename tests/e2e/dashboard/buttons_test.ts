@@ -13,7 +13,7 @@ import { MARKUP, personalDashboard } from "./built_dashboards.ts";
 
 browserTest("one's own dashboard", async (page, t) => {
   await using plane = await startControlPlane();
-  const world = await InProcessFleet.open({ connect: () => plane.connect("operator"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("operator") });
   await using _ = { [Symbol.asyncDispose]: () => world.close() };
   const stopOperator = await world.operator({ bounds: DEFAULT_BOUNDS });
   await using dashboard = await personalDashboard(plane);

@@ -4,30 +4,16 @@
  * @module
  */
 import { fileURLToPath } from "node:url";
-import { waitUntil } from "../../../testing/wait_until.ts";
+import { Child } from "../../../testing/child_process.ts";
 
 const MAIN = fileURLToPath(new URL("../../../demo/main.ts", import.meta.url));
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** A running demo. */
-export class DemoProcess implements AsyncDisposable {
-  /** What it has printed so far, standard output and error. */
-  output = "";
-  readonly folder: string;
-  readonly #child: Deno.ChildProcess;
-  readonly #reading: Promise<unknown>;
-
-  private constructor(folder: string, args: readonly string[], env: Readonly<Record<string, string>>) {
-    this.folder = folder;
-    this.#child = new Deno.Command(Deno.execPath(), {
-      args: ["run", "--quiet", "--allow-all", MAIN, ...args],
-      cwd: ROOT,
-      env: { TMPDIR: folder, NO_COLOR: "1", ...env },
-      stdin: "null",
-      stdout: "piped",
-      stderr: "piped",
-    }).spawn();
-    this.#reading = Promise.all([this.#read(this.#child.stdout), this.#read(this.#child.stderr)]);
+export class DemoProcess extends Child {
+  private constructor(readonly folder: string, args: readonly string[], env: Readonly<Record<string, string>>) {
+    const command = [Deno.execPath(), "run", "--quiet", "--allow-all", MAIN, ...args];
+    super({ command, cwd: ROOT, env: { TMPDIR: folder, NO_COLOR: "1", ...env } });
   }
 
   /** Starts it. */
@@ -35,28 +21,9 @@ export class DemoProcess implements AsyncDisposable {
     return new DemoProcess(await Deno.makeTempDir({ prefix: "demo-" }), args, env);
   }
 
-  async #read(stream: ReadableStream<Uint8Array>): Promise<void> {
-    const decoder = new TextDecoder();
-    for await (const chunk of stream) this.output += decoder.decode(chunk, { stream: true });
-  }
-
-  /** Waits until it has printed what matches. */
-  async printed(pattern: RegExp, timeoutMs = 360_000): Promise<RegExpExecArray> {
-    let ended = false;
-    void this.#child.status.then(() => ended = true);
-    return await waitUntil(`${pattern} in the output of the demo`, () => {
-      const found = pattern.exec(this.output);
-      if (found === null && ended) throw new Error(`The demo has ended without ${pattern}:\n${this.output}`);
-      return found;
-    }, timeoutMs);
-  }
-
-  /** Waits for its end. @returns the exit code */
-  async end(signal?: Deno.Signal): Promise<number> {
-    if (signal !== undefined) this.#child.kill(signal);
-    const { code } = await this.#child.status;
-    await this.#reading;
-    return code;
+  /** Its story is long. */
+  override printed(pattern: RegExp, timeoutMs = 360_000): Promise<RegExpExecArray> {
+    return super.printed(pattern, timeoutMs);
   }
 
   /** What stands in its temporary folder. */
@@ -83,7 +50,7 @@ export class DemoProcess implements AsyncDisposable {
     return found;
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
+  override async [Symbol.asyncDispose](): Promise<void> {
     await this.end("SIGTERM").catch(() => {});
     await Deno.remove(this.folder, { recursive: true });
   }

@@ -3,10 +3,11 @@
  *
  * @module
  */
-import { findProgram } from "../../../testing/find_program.ts";
 import { startChild } from "../../../testing/child_process.ts";
-import { freePort } from "../../../testing/servers/nats/control_plane.ts";
+import { findProgram } from "../../../testing/find_program.ts";
+import { freePort } from "../../../testing/free_port.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 
 const ARCHIVE = Deno.env.get("HARMONY_KEYCLOAK");
 const PASSWORD = "password";
@@ -20,7 +21,7 @@ export function missingKeycloak(): string | null {
 export async function startKeycloak(directory: string) {
   await Deno.mkdir(directory);
   const args = ["-xzf", ARCHIVE ?? "", "--strip-components=1", "-C", directory];
-  if (!(await new Deno.Command("tar", { args }).spawn().status).success) throw new Error(`Cannot unpack ${ARCHIVE}`);
+  await runProgram("tar", args);
   const port = freePort();
   const logFile = `${directory}/log`;
   const options = ["--http-host=127.0.0.1", `--http-port=${port}`, "--cache=local"];

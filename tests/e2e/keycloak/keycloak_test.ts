@@ -11,12 +11,13 @@ import { requestToken } from "../../../lib/identity/token_request.ts";
 import { buildAgent } from "../../../testing/builds/agent_builds.ts";
 import { startChild } from "../../../testing/child_process.ts";
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
-import { asAdmin, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
-import { freePort } from "../../../testing/servers/nats/control_plane.ts";
-import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
+import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { freePort } from "../../../testing/free_port.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { missingKeycloak, startKeycloak } from "./keycloak.ts";
 
 const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/guides/identity.md`);

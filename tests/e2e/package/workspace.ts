@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { assert } from "@std/assert";
 import { createHash } from "node:crypto";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildPackage } from "../../../build/package.ts";
 import manifest from "../../../package.json" with { type: "json" };
+import { runProgram } from "../../../testing/run_program.ts";
 
 export class Workspace implements Disposable {
   readonly root = Deno.makeTempDirSync({ prefix: "package-" });
@@ -48,10 +48,7 @@ export class Workspace implements Disposable {
 
   /** Returns the trimmed output. Rejects with the error output if the command fails. */
   async run(cwd: string, ...[program = "", ...args]: string[]): Promise<string> {
-    const { code, stdout, stderr } = await new Deno.Command(program, { args, cwd, env: this.env, stdin: "null" })
-      .output();
-    assert(code === 0, `${program} ${args.join(" ")} exited with ${code}: ${new TextDecoder().decode(stderr)}`);
-    return new TextDecoder().decode(stdout).trim();
+    return (await runProgram(program, args, { cwd, env: this.env })).trim();
   }
 
   /** An npm registry on loopback that has only the tarball. */

@@ -1,18 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
 import { managedPaths } from "../../../contracts/managed_paths.ts";
-
-async function withDirectory(use: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await Deno.makeTempDir({ prefix: "fleet-vitals-" });
-  try {
-    await use(directory);
-  } finally {
-    await Deno.remove(directory, { recursive: true });
-  }
-}
+import { inTempDir } from "../../../testing/temp_files.ts";
 
 Deno.test("binariesBytes() adds up files only, up to its limit", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     await Deno.mkdir(`${directory}/d`);
     // The directory itself counts as one of the listed names.
     for (let index = 1; index < BINARIES_LISTED_MAX - 1; index++) Deno.writeTextFileSync(`${directory}/${index}`, "x");
@@ -27,7 +19,7 @@ Deno.test("binariesBytes() adds up files only, up to its limit", () =>
   }));
 
 Deno.test("gatherVitals() leaves out what cannot be read", () =>
-  withDirectory(async (root) => {
+  inTempDir(async (root) => {
     await Deno.mkdir(`${root}/usr`);
     const unknown = { clockSkewMs: null, restarts: undefined, credentialsExpireAt: undefined, loginInClear: false };
     const { freeBytes: free, rssBytes, ...rest } = await gatherVitals({ root, paths: managedPaths(root), ...unknown });

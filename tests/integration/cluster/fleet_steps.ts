@@ -41,7 +41,7 @@ export async function fleetSteps(t: Deno.TestContext): Promise<void> {
   await cluster.ensureBuckets(BUCKET_SPECS, 1_000);
   await using stack = new AsyncDisposableStack();
   const connect = () => cluster.connect(undefined, "operator", BOUNDS);
-  const broker = { replicas: 3, connect, close: () => Promise.resolve() };
+  const broker = { replicas: 3, connect };
   const world = stack.adopt(await eventually("the store", () => InProcessFleet.open(broker)), (world) => world.close());
   const bounds = { heartbeatIntervalMs: 500, staleAfterMs: RECOVERY_TIMEOUT_MS, lostAfterMs: 2 * RECOVERY_TIMEOUT_MS };
   await eventually("the operator", () => world.operator({ bounds }));

@@ -5,12 +5,8 @@ import { keySubject } from "../../../contracts/subjects.ts";
 import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../../lib/deadline.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { MARKER_MIN_AGE_MS } from "../../../operator/cleanup/retention.ts";
-import { Operator } from "../../../operator/operator.ts";
 import { bytes, text } from "../../../testing/conformance/bus_subject.ts";
-import { TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
 import {
   eventually,
@@ -18,6 +14,7 @@ import {
   RECOVERY_TIMEOUT_MS,
   testWithCluster,
 } from "../../../testing/servers/nats/nats_cluster.ts";
+import { startControllers } from "../../../testing/operator/start_operator.ts";
 
 const SPECS = BUCKET_SPECS.map((spec) => ({ ...spec, baseBytes: 16_000, bytesPerDevice: 1_000 }));
 const PATIENT = { leaderWaitMs: RECOVERY_TIMEOUT_MS, requestTimeoutMs: 30_000, watchHeartbeatMs: 5_000 };
@@ -31,27 +28,13 @@ async function fill(write: (uid: string) => Promise<unknown>): Promise<void> {
 }
 
 /** Its clock is ahead, so every marker is old enough to be swept. */
-async function startOperator(cluster: NatsCluster): Promise<AsyncDisposable> {
+async function startSweeper(cluster: NatsCluster): Promise<AsyncDisposable> {
   const bus = await cluster.connect(undefined, "operator", PATIENT);
-  const stopping = new AbortController();
-  const running = new Operator({
-    bus,
-    admin: bus,
+  return startControllers(bus, {
     buckets: { specs: SPECS, fleetSize: 1, replicas: 3 },
     store: await openStore({ bus }),
-    groups: deviceSpecGroups,
-    bounds: TEST_BOUNDS,
-    statusWriteIntervalMs: 20,
-    foreignWriteSettleMs: 100,
     clock: { ...systemClock, nowMs: () => Date.now() + 2 * MARKER_MIN_AGE_MS },
-    log: silentLogger,
-  }).run(stopping.signal);
-  return {
-    [Symbol.asyncDispose]: () => {
-      stopping.abort();
-      return running;
-    },
-  };
+  });
 }
 
 testWithCluster("two operators recover full replicated buckets", async (t) => {
@@ -66,8 +49,8 @@ testWithCluster("two operators recover full replicated buckets", async (t) => {
   // A faulty client need not keep to the syntax of keys.
   await bus.core.connection.request(keySubject(results.name, "d2.$%"), new Uint8Array(5_000), { timeout: 30_000 });
   await fill((uid) => results.put(`d2.${uid}`, new Uint8Array(200)));
-  await using _first = await startOperator(cluster);
-  await using _second = await startOperator(cluster);
+  await using _first = await startSweeper(cluster);
+  await using _second = await startSweeper(cluster);
   const untilSwept = (name: BucketName) =>
     eventually(`room in ${name}`, async () => (await bus.space.usage(name)).usedBytes < 2_000);
 
@@ -98,7 +81,7 @@ testWithCluster("two operators recover full replicated buckets", async (t) => {
     await store.delete("FleetDeployment", "web");
     await eventually("the entry's removal", async () => (await snapshotMap(desired, "d1.>")).size === 1);
     // nats-server 2.10 takes the marker, and the generation fits only after a sweep. A new operator sweeps at once.
-    await using _third = await startOperator(cluster);
+    await using _third = await startSweeper(cluster);
     await untilEntries(0);
   });
 });

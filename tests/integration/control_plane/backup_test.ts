@@ -4,19 +4,20 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { createLogger } from "../../../lib/log.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
-import { runOperator } from "../../../operator/run_operator.ts";
 import { bytes } from "../../../testing/conformance/bus_subject.ts";
-import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { teamPage } from "../../../testing/fleetctl/team_page.ts";
-import { type ControlPlane, freePort, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { freePort } from "../../../testing/free_port.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { startOperator } from "../../../testing/operator/start_operator.ts";
+import { runSpec } from "../../../testing/samples/task_samples.ts";
+import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventually, startClusterServer, testWithCluster } from "../../../testing/servers/nats/nats_cluster.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { asAdmin, fails, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
 
 const ON_DISK = BUCKET_SPECS.filter(({ storage }) => storage === "file").map(({ name }) => name);
 
@@ -90,29 +91,9 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   await fails(`${nats} backup ${folder}2`, 4, "has not finished");
 });
 
-async function startOperator(plane: ControlPlane) {
-  const lines: string[] = [];
-  const stop = new AbortController();
-  const sink = (line: string) => void lines.push(line);
+async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
-  const options = {
-    config: { ...config, metrics: { port: 0 } },
-    connect: () => plane.connect("operator"),
-    observeOnHold: sink,
-    log: createLogger({ sink }),
-  };
-  const running = runOperator(options, stop.signal);
-  return {
-    says: (text: string) => waitUntil(text, () => lines.some((line) => line.includes(text)), 60_000),
-    async get(path: string) {
-      const { port } = JSON.parse(lines.find((line) => line.includes("serving metrics")) ?? "");
-      return await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
-    },
-    async [Symbol.asyncDispose]() {
-      stop.abort();
-      await running;
-    },
-  };
+  return startOperator({ config, connect: () => plane.connect("operator") });
 }
 
 Deno.test("a restore is refused until the team's dashboard has stopped", async () => {
@@ -132,9 +113,9 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   await using plane = await startControlPlane();
   await using spare = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin") });
   stack.defer(() => world.close());
-  await using reconnecting = await startOperator(plane);
+  await using reconnecting = await operatorOf(plane);
   const device = world.device("d1");
   await world.groups("d1", ["edge"]);
   await world.deployment("web");
@@ -150,7 +131,7 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   await Deno.remove(`${plane.dir}/data`, { recursive: true });
   await Deno.rename(`${spare.dir}/data`, `${plane.dir}/data`);
   await plane.server.restart();
-  await using started = await startOperator(plane);
+  await using started = await operatorOf(plane);
   await eventually("the release", () => world.release("stable").then(() => true));
   const earlier = new EmbeddedStore(await world.bus.bucket(BUCKETS.resources), { nowMs: () => Date.now() - 3_600_000 });
   const due = { schedule: { daily: { at: new Date().toISOString().slice(11, 16) } }, template: runSpec() };

@@ -1,10 +1,11 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { readServiceKey } from "../../../lib/identity/service_key.ts";
+import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { addManagementApi, type ZitadelUser } from "../../../testing/servers/identity/management_api.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 const enroll = ({ dir }: { readonly dir: string }, id: string, out = id) =>
   `device enroll ${id} --dir ${dir} --out ${dir}/out/${out}`;

@@ -9,34 +9,28 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { explainError } from "../../../fleetctl/errors.ts";
 import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
 import { certificateExpiryMs } from "../../../lib/bus/server_certificate.ts";
-import { silentLogger } from "../../../lib/log.ts";
 import { loadConfig, type OperatorConfig } from "../../../operator/config.ts";
-import { loadDashboardConfig } from "../../../operator/dashboard.ts";
-import { runOperator } from "../../../operator/run_operator.ts";
 import { diskCheck } from "../../../operator/control_plane/checks.ts";
+import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { teamPage } from "../../../testing/fleetctl/team_page.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { startOperator } from "../../../testing/operator/start_operator.ts";
+import { testReadOnly } from "../../../testing/read_only_mount.ts";
+import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
-import { testReadOnly } from "../../../testing/read_only_mount.ts";
-import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { asAdmin, fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
-
-function start(config: OperatorConfig, connect: Parameters<typeof runOperator>[0]["connect"]): AsyncDisposable {
-  const stop = new AbortController();
-  const running = runOperator({ config: { ...config, metrics: { port: 0 } }, connect, log: silentLogger }, stop.signal);
-  return { [Symbol.asyncDispose]: () => (stop.abort(), running) };
-}
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 const configOf = ({ dir }: { readonly dir: string }) => loadConfig(`${dir}/operator/operator.json`);
 
-async function startOperator(plane: ControlPlane, changes: Partial<OperatorConfig> = {}): Promise<AsyncDisposable> {
-  return start({ ...await configOf(plane), ...changes }, () => plane.connect("operator"));
+async function operatorOf(plane: ControlPlane, changes: Partial<OperatorConfig> = {}): Promise<AsyncDisposable> {
+  return startOperator({ config: { ...await configOf(plane), ...changes }, connect: () => plane.connect("operator") });
 }
 
 /** Waits until `status` has exactly these findings about the fleet as a whole or about NATS. */
@@ -55,7 +49,7 @@ Deno.test("an administrator sees a restore's hold without an operator, and the d
   await admin.ensureBuckets(BUCKET_SPECS, 1_000, 1);
   await setRestoreHold(admin.core, "restored", 1);
   await fails(`${asAdmin(plane)} status`, 11, "RestoreHold", "fleetctl nats resume");
-  await using _operator = await startOperator(plane);
+  await using _operator = await operatorOf(plane);
   await using page = await teamPage(await loadDashboardConfig(`${plane.dir}/dashboard/dashboard.json`));
   await page.shows("/", "NATS was restored from a backup");
   await succeeds(`${asAdmin(plane)} nats resume`);
@@ -66,14 +60,14 @@ Deno.test("an administrator sees a restore's hold without an operator, and the d
 
 Deno.test("status reports an operator with another group source for as long as it runs", async () => {
   await using plane = await startControlPlane();
-  await using _first = await startOperator(plane);
+  await using _first = await operatorOf(plane);
   const resources = await eventually(
     "the buckets",
     async () => (await plane.connect("admin")).bucket(BUCKETS.resources),
   );
   await eventually("its settings", () => resources.get("operator.settings"));
   {
-    await using _second = await startOperator(plane, { groups: { source: "bucket" } });
+    await using _second = await operatorOf(plane, { groups: { source: "bucket" } });
     await reports(asAdmin(plane), "OperatorStandingBy");
     assertStringIncludes(await succeeds(`${asAdmin(plane)} status`), "its groups.source is bucket");
   }
@@ -83,11 +77,11 @@ Deno.test("status reports an operator with another group source for as long as i
 Deno.test("a lost deployment is urgent and fails an export, until it is imported", async () => {
   await using plane = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin") });
   stack.defer(() => world.close());
   const [admin, file] = [asAdmin(plane), `${plane.dir}/fleet.json`];
   {
-    await using _operator = await startOperator(plane);
+    await using _operator = await operatorOf(plane);
     world.device("d1");
     await world.groups("d1", ["edge"]);
     await world.deployment("web");
@@ -96,7 +90,7 @@ Deno.test("a lost deployment is urgent and fails an export, until it is imported
   }
   const entry = await (await world.bus.bucket(BUCKETS.resources)).get("fleetdeployment.web");
   assert(entry && await world.bus.space.purge(BUCKETS.resources, entry));
-  await using _operator = await startOperator(plane);
+  await using _operator = await operatorOf(plane);
   await reports(admin, "StoreLost");
   await fails(`${admin} export`, 4, "the store lacks 1 deployment (web)");
   assertStringIncludes(await succeeds(`${admin} export --force`), '"d1"');
@@ -107,7 +101,7 @@ Deno.test("a lost deployment is urgent and fails an export, until it is imported
 Deno.test("a running operator reports a device that NATS has lost, while it is off and once it is back", async () => {
   await using plane = await startControlPlane();
   const [admin, file] = [asAdmin(plane), `${plane.dir}/fleet.json`];
-  await using _operator = await startOperator(plane);
+  await using _operator = await operatorOf(plane);
   const register = async () => {
     const device = new ScriptedDevice(await plane.connect("admin"), "d1");
     await eventually("its info", () => device.publishInfo().then(() => true));

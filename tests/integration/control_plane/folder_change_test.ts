@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 async function newFleet() {
   const temp = await tempFolder();

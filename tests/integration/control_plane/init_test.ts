@@ -5,10 +5,11 @@ import { CERTIFICATE_RENEW_DAYS, CERTIFICATE_VALID_DAYS } from "../../../fleetct
 import { readPlan, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { loadConfig } from "../../../operator/config.ts";
-import { fails, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 Deno.test("nats init changes only what its options or a deleted secret require", async () => {
   await using temp = await tempFolder();

@@ -1,9 +1,10 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { X509Certificate } from "node:crypto";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
-import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 const FLAG = "--allow-lockout";
 const ZITADEL = "--zitadel-url https://id.example --zitadel-project 1";

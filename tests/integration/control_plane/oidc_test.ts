@@ -2,7 +2,8 @@ import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/asse
 import { createPublicKey, X509Certificate } from "node:crypto";
 import { readServiceKey } from "../../../lib/identity/service_key.ts";
 import { loadCalloutConfig } from "../../../operator/callout/config.ts";
-import { fails, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 const ISSUER = "https://id.example/realms/fleet";
 const OIDC = `--oidc-issuer ${ISSUER} --oidc-audience fleet --oidc-claim /realm_access/roles=device`;

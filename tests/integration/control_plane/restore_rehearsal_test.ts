@@ -5,8 +5,9 @@ import { API_PREFIX, RESTORE_HOLD_STREAM, streamName } from "../../../contracts/
 import { AdminBus } from "../../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
 import { bytes } from "../../../testing/conformance/bus_subject.ts";
+import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { fails, fleetctl, succeeds, tempFolder } from "../../../testing/fleetctl/run_command.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 interface Saved {
   name: string;

@@ -17,7 +17,7 @@ import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_comma
 Deno.test("resume asks before it does what it previews, and no tick from before the restore runs", async () => {
   await using plane = await startControlPlane();
   await using stack = new AsyncDisposableStack();
-  const world = await InProcessFleet.open({ connect: () => plane.connect("admin"), close: async () => {} });
+  const world = await InProcessFleet.open({ connect: () => plane.connect("admin") });
   stack.defer(() => world.close());
   const nats = `${asAdmin(plane)} nats`;
   await world.store.create("Device", { name: "d1", labels: {}, spec: { groups: ["edge"] } });

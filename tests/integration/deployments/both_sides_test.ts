@@ -22,7 +22,7 @@ function test(name: string, body: (setting: Setting) => Promise<void>): void {
       const engine = new FakeEngine();
       engine.images.add(IMAGE);
       const connect = () => Promise.resolve(fixture.broker.connect());
-      const world = await InProcessFleet.open({ connect, close: () => Promise.resolve() });
+      const world = await InProcessFleet.open({ connect });
       try {
         await body({ fixture, world, engine });
       } finally {

@@ -2,7 +2,8 @@ import { assert, assertEquals } from "@std/assert";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fleetctlArgs, FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
+import { FleetctlOnNats, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
 
 fleetctlTest("connects by variables, by options and by a file", async (world) => {
   const { connection, directory } = world;
@@ -145,7 +146,7 @@ fleetctlTest("fits its tables to a terminal and colours them, unless NO_COLOR fo
     Array.from({ length: 12 }, (_, index) => `group-number-${index}`).join(", ")
   }]}}`;
   assertEquals((await world.run(["apply", "-f", "-"], { stdin })).code, 0);
-  const command = [Deno.execPath(), ...fleetctlArgs(), "get", "devices"].map((part) => `'${part}'`).join(" ");
+  const command = [...fromSource("fleetctl"), "get", "devices"].map((part) => `'${part}'`).join(" ");
   const onTerminal = async (env: Record<string, string>) => {
     const { stdout } = await new Deno.Command("script", {
       args: ["--quiet", "--return", "--command", `stty cols 90 rows 24; ${command}`, "/dev/null"],

@@ -1,11 +1,11 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../../contracts/task_run.ts";
-import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../../testing/scripted/scripted_system.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { targetsOfRun } from "../../../fleet/tasks/device_list.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { FIRST_HEARTBEAT, type SystemOutcome, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** A run, how it ends, and who is then in which list. */

@@ -18,7 +18,7 @@ export async function withOperator(
       name: "operator",
       auth: { kind: "password", user: "ops", password: { file: `${world.directory}/password` } },
     });
-  const fleet = await InProcessFleet.open({ connect, close: () => Promise.resolve() });
+  const fleet = await InProcessFleet.open({ connect });
   try {
     await fleet.operator();
     await body(fleet);

@@ -1,7 +1,6 @@
 import { Buffer } from "node:buffer";
 import { sign } from "node:crypto";
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { PROGRAMS } from "../../../build/programs.ts";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { type ClientOptions, KUBE_PAGE_ITEMS, KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
@@ -12,6 +11,8 @@ import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.t
 import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { startChild } from "../../../testing/child_process.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
 
 const test = sharedApiServer(installCrds);
 
@@ -52,31 +53,17 @@ test("the operator logs in as a pod does, and picks up the token that replaces a
     config: JSON.stringify(config),
   };
   for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${directory}/${name}`, text);
-  const { entryPoint, permissions } = PROGRAMS["fleet-operator"];
-  await using operator = new Deno.Command(Deno.execPath(), {
-    args: [
-      "run",
-      "--no-prompt",
-      ...permissions,
-      `${import.meta.dirname}/../../../${entryPoint}`,
-      "--config",
-      `${directory}/config`,
-    ],
+  await using operator = startChild({
+    command: fromSource("fleet-operator", ["--config", `${directory}/config`]),
     env: { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: new URL(server.url).port },
-    stderr: "piped",
-  }).spawn();
-  let log = "";
-  void operator.stderr.pipeThrough(new TextDecoderStream()).pipeTo(
-    new WritableStream({ write: (text) => void (log += text) }),
-  );
-  await waitUntil("the refusal", () => log.includes("Unauthorized"), WAIT_MS);
+  });
+  await operator.printed(/Unauthorized/, WAIT_MS);
   await Deno.writeTextFile(`${directory}/token`, token);
   fleet.world.device("d1");
-  await waitUntil("the caches", () => log.includes("caches are synced"), WAIT_MS);
+  await operator.printed(/caches are synced/, WAIT_MS);
   await fleet.world.untilDevice("d1", ({ liveness }) => liveness === "Online");
-  assert(!log.includes(files.token));
-  operator.kill("SIGTERM");
-  assertEquals((await operator.status).code, 0);
+  assert(!operator.output.includes(files.token));
+  assertEquals(await operator.end("SIGTERM"), 0);
 });
 
 test("an exec plugin gives a token or a certificate, and runs again only when that has expired", async (server) => {

@@ -8,7 +8,8 @@ import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubern
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
-import { fleetctlArgs, fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
+import { fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
 
 const authority = await createTestAuthority();
 const certificate = await authority.issue();
@@ -44,7 +45,7 @@ fleetctlTest("reads a kubeconfig from a pipe", async (world) => {
   for (const path of ["/dev/fd/7", "/proc/self/fd/7"]) {
     const script = `"$@" get releases --kubeconfig ${path} 7< <(echo "$TEXT")`;
     const { code, stderr } = await new Deno.Command("bash", {
-      args: ["-c", script, "bash", Deno.execPath(), ...fleetctlArgs()],
+      args: ["-c", script, "bash", ...fromSource("fleetctl")],
       env: world.environment({ env: { TEXT: text } }),
     }).output();
     assertEquals(code, 0, new TextDecoder().decode(stderr));

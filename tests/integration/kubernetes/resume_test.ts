@@ -2,13 +2,13 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { pastTicksIn } from "../../../fleet/schedules/past_ticks.ts";
 import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
+import { clusterFleet } from "../../../testing/operator/cluster_fleet.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { installCrds } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
-import { tempFolder } from "../../../testing/fleetctl/run_command.ts";
-import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { clusterFleet } from "../../../testing/operator/cluster_fleet.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 const test = sharedApiServer(installCrds);
 

@@ -11,17 +11,9 @@ import {
   type NotifyReceiver,
 } from "../../../lib/systemd/notify.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
+import { inTempDir } from "../../../testing/temp_files.ts";
 
 const WAIT_MS = 10_000;
-
-async function withDirectory(run: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await Deno.makeTempDir({ prefix: "notify-" });
-  try {
-    await run(directory);
-  } finally {
-    await Deno.remove(directory, { recursive: true });
-  }
-}
 
 async function take(receiver: NotifyReceiver, count: number): Promise<Notification[]> {
   const messages: Notification[] = [];
@@ -45,7 +37,7 @@ function sendRaw(path: string, text: string): Promise<number> {
 }
 
 Deno.test("a notification reaches a receiver at a path, with the sender's process id", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const receiver = listenNotifications(`${directory}/notify.sock`);
     const notifier = createNotifier({ address: receiver.address });
     assert(notifier.supervised);
@@ -71,7 +63,7 @@ Deno.test("a notification reaches a receiver at an abstract name", async () => {
 });
 
 Deno.test("READY is sent until a receiver is there; with it goes the newest status", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/notify.sock`;
     const notifier = createNotifier({ address: path });
     let delivered = false;
@@ -88,7 +80,7 @@ Deno.test("READY is sent until a receiver is there; with it goes the newest stat
   }));
 
 Deno.test("an aborted READY is never sent", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/notify.sock`;
     const notifier = createNotifier({ address: path });
     const controller = new AbortController();
@@ -108,7 +100,7 @@ Deno.test("an aborted READY is never sent", () =>
   }));
 
 Deno.test("best effort: nobody listening is no error", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const notifier = createNotifier({ address: `${directory}/notify.sock` });
     await notifier.notify({ status: "alone", watchdog: true });
     notifier.close();
@@ -116,7 +108,7 @@ Deno.test("best effort: nobody listening is no error", () =>
   }));
 
 Deno.test("a supervisor that does not read holds up nobody and gets the newest status in the end", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const clock = new FakeClock();
     const path = `${directory}/notify.sock`;
     const deaf = openDatagram(path);
@@ -135,7 +127,7 @@ Deno.test("a supervisor that does not read holds up nobody and gets the newest s
   }));
 
 Deno.test("the receiver ignores garbage and datagrams over the limit", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/notify.sock`;
     const receiver = listenNotifications(path);
     await sendRaw(path, "");
@@ -148,7 +140,7 @@ Deno.test("the receiver ignores garbage and datagrams over the limit", () =>
   }));
 
 Deno.test("the receiver replaces a stale socket, sets its mode, and leaves nothing behind", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/notify.sock`;
     openDatagram(path).close();
     const receiver = listenNotifications(path, { mode: 0o660 });
@@ -162,7 +154,7 @@ Deno.test("the receiver replaces a stale socket, sets its mode, and leaves nothi
   }));
 
 Deno.test("the receiver does not remove what is no socket", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/file`;
     await Deno.writeTextFile(path, "precious");
     const error = assertThrows(() => listenNotifications(path));

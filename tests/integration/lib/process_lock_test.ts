@@ -4,6 +4,7 @@ import { isFleetError } from "../../../contracts/errors.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { testReadOnly, withReadOnly } from "../../../testing/read_only_mount.ts";
+import { inTempDir } from "../../../testing/temp_files.ts";
 
 const HOLDER = fileURLToPath(new URL("./fixtures/lock_holder.ts", import.meta.url));
 
@@ -11,17 +12,8 @@ function holder(path: string): string[] {
   return [Deno.execPath(), "run", "--quiet", "--no-check", "--allow-read", "--allow-write", HOLDER, path];
 }
 
-async function withDirectory(run: (directory: string) => Promise<void>): Promise<void> {
-  const directory = await Deno.makeTempDir({ prefix: "lock-" });
-  try {
-    await run(directory);
-  } finally {
-    await Deno.remove(directory, { recursive: true });
-  }
-}
-
 Deno.test("a lock is held once and can be taken again after its release", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const lock = await acquireLock(path);
     assert(lock !== null);
@@ -35,7 +27,7 @@ Deno.test("a lock is held once and can be taken again after its release", () =>
   }));
 
 Deno.test("a lock file that was removed does not let a second holder in unseen", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const first = await acquireLock(path);
     await Deno.remove(path);
@@ -48,7 +40,7 @@ Deno.test("a lock file that was removed does not let a second holder in unseen",
   }));
 
 Deno.test("a lock ends with its process, however that ends", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const [program = "", ...args] = holder(path);
     const child = new Deno.Command(program, { args, stdin: "null", stdout: "piped", stderr: "inherit" }).spawn();
@@ -64,7 +56,7 @@ Deno.test("a lock ends with its process, however that ends", () =>
   }));
 
 testReadOnly("a lock on a disk that went read-only is held once as well", () =>
-  withDirectory(async (directory) => {
+  inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     (await acquireLock(path))?.release();
     const [program = "", ...args] = withReadOnly([directory], holder(path));

@@ -4,11 +4,12 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { listen } from "../../../operator/metrics/listener.ts";
 import { Monitor } from "../../../operator/metrics/monitor.ts";
-import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
-import { samplesOf } from "../../../testing/servers/prometheus/promtool.ts";
+import { OperatorProcess } from "../../../testing/operator/operator_process.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
+import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { samplesOf } from "../../../testing/servers/prometheus/promtool.ts";
+import { withConfig } from "../../../testing/temp_files.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 async function ask(port: number, path: string, method = "GET"): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${port}${path}`, { method });

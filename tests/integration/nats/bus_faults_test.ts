@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
@@ -7,6 +7,7 @@ import { bytes, text, WatchTaker } from "../../../testing/conformance/bus_subjec
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { errorOf } from "../../../testing/assert/rejection.ts";
 
 interface World {
   readonly server: NatsServer;
@@ -57,10 +58,6 @@ async function deleteConsumers(admin: TestBus): Promise<void> {
     // Its reader may have deleted it in the meantime.
     await consumers.delete("KV_desired-state", name).catch(() => {});
   }
-}
-
-async function errorOf(work: () => Promise<unknown>): Promise<FleetError> {
-  return await assertRejects(work, FleetError);
 }
 
 faultTest("the server is killed in the middle of a snapshot: an error, never a part", {}, async (world) => {

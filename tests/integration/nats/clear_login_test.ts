@@ -10,6 +10,7 @@ import { CLEAR_LOGIN, warnOfClearLogin } from "../../../lib/bus/clear_login.ts";
 import { greetingWith, startFakePeer } from "../../../testing/servers/nats/fake_peer.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { canRun } from "../../../testing/run_program.ts";
 
 const ADDRESS = "192.0.2.1";
 const SCRIPT = `ip link set lo up && ip addr add ${ADDRESS}/32 dev lo && exec "$@"`;
@@ -17,15 +18,6 @@ const SCRIPT = `ip link set lo up && ip addr add ${ADDRESS}/32 dev lo && exec "$
 /** The command line that runs another one in a network that ends with it. */
 function inOwnNetwork(...command: string[]): readonly [string, string[]] {
   return ["unshare", ["--map-root-user", "--net", "sh", "-c", SCRIPT, "sh", ...command]];
-}
-
-function canUnshare(): boolean {
-  const [program, args] = inOwnNetwork("true");
-  try {
-    return new Deno.Command(program, { args, stdin: "null", stdout: "null", stderr: "null" }).outputSync().success;
-  } catch {
-    return false;
-  }
 }
 
 /** Whether others can read a login, at first and after a reconnection, and the warnings. */
@@ -60,7 +52,7 @@ if (import.meta.main) {
   Deno.stdout.writeSync(new TextEncoder().encode(JSON.stringify(found)));
 }
 
-const able = canUnshare();
+const able = canRun(...inOwnNetwork("true"));
 const name =
   "a password or token that leaves the machine without TLS is warned of at each connection, and nothing else";
 Deno.test({

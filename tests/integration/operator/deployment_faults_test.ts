@@ -1,14 +1,14 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS, desiredEntryKey, generationKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import type { GroupSource } from "../../../operator/cache/group_source.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
+import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
-import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 function test(name: string, body: Parameters<typeof withFleetInMemory>[0]): void {
   Deno.test(`deployments: ${name}`, () => withFleetInMemory(body));

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
+import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DesiredHistory } from "./desired_history.ts";
-import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
-import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
 const IN_BASEL = { targetSelector: { matchLabels: { site: "basel" } } };
 const NEXT_IMAGE = { podmanV0: { containers: [{ name: "app", image: "registry.example/app:2" }] } };

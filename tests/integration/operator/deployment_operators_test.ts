@@ -1,11 +1,13 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
+import { startChild } from "../../../testing/child_process.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DeploymentChurn } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
-import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
 
 const IDS = Array.from({ length: 20 }, (_, index) => `d${index}`);
 
@@ -80,7 +82,7 @@ testOnNats("a process that is killed again and again leaves nothing that a devic
   const agents = IDS.map((id) => world.workloads(id));
   await withConfig({ nats: { servers: [server.url] }, fleetSize: 1_000, bounds }, async (path) => {
     for (let life = 0; life < 6; life++) {
-      const operator = new OperatorProcess(["--config", path]);
+      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
       await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
       for (let step = 0; step < 8; step++) await churn.step();
       // Somewhere among the writes of what has just changed, each of which takes a part of a millisecond.
@@ -88,7 +90,7 @@ testOnNats("a process that is killed again and again leaves nothing that a devic
       await waitUntil("the moment", () => performance.now() >= untilMs);
       await operator.end("SIGKILL");
     }
-    const operator = new OperatorProcess(["--config", path]);
+    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     // The life before may have written everything; this one listens to no signal yet.
     await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
     await churn.settled();

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
 
 testOnNats("a deployment reaches the devices that it is placed on, and is counted", async (world) => {
   await world.operator();

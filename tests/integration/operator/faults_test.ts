@@ -3,14 +3,14 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { createLogger } from "../../../lib/log.ts";
-import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { BucketGroupSource, type GroupSource } from "../../../operator/cache/group_source.ts";
-import { runOperator } from "../../../operator/run_operator.ts";
+import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { type Fault, FaultyBus } from "../../../testing/fakes/faulty_bus.ts";
 import { MemoryBroker, type MemoryBus } from "../../../testing/fakes/memory_bus.ts";
+import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
+import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { withFleetInMemory } from "../../../testing/operator/memory_world.ts";
 
 /** Groups that a test gives and takes away. */
 class ScriptedGroups implements GroupSource {
@@ -153,18 +153,15 @@ Deno.test("a failure that nobody saw is remembered before it is overwritten, whi
 Deno.test("a connection that was given up is replaced by another one", async () => {
   const broker = new MemoryBroker();
   const made: MemoryBus[] = [];
-  const ending = new AbortController();
-  const lines: string[] = [];
-  const running = runOperator({
+  const operator = startOperator({
     config: { bounds: DEFAULT_BOUNDS, fleetSize: 10, replicas: 1, groups: { source: "device-spec" } },
     connect: () => {
       const bus = broker.connect();
       made.push(bus);
       return Promise.resolve(bus);
     },
-    log: createLogger({ sink: (line) => lines.push(line), format: "json" }),
-  }, ending.signal);
-  const isRead = () => lines.filter((line) => line.includes("caches are synced")).length;
+  });
+  const isRead = () => operator.lines.filter((line) => line.includes("caches are synced")).length;
   await waitUntil("the fleet", () => isRead() === 1);
   made[0]?.emit({ kind: "closed" });
   await waitUntil("the fleet again", () => isRead() === 2);
@@ -173,8 +170,7 @@ Deno.test("a connection that was given up is replaced by another one", async () 
   await new ScriptedDevice(bus, "d1").publishInfo();
   const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
   await waitUntil("the device", () => store.get("Device", "d1"));
-  ending.abort();
-  await running;
+  await operator[Symbol.asyncDispose]();
   assertEquals(made.map(({ connected }) => connected), [false, false]);
 });
 

@@ -5,12 +5,12 @@ import { EXIT } from "../../../fleetctl/errors.ts";
 import { documentBytes } from "../../../operator/runtime/documents.ts";
 import { MemoryFleet, sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import type { NatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
-import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 /** No device goes stale on a busy machine. */
 const PATIENT = { bounds: { heartbeatIntervalMs: 100, staleAfterMs: 600_000, lostAfterMs: 600_000 } };

@@ -1,9 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { SpecMembers } from "../../../fleet/resource_store.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { type InProcessFleet, TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { TEST_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 

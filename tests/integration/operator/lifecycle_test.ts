@@ -5,22 +5,15 @@ import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
 
 /** Registers a test of one operator over a broker in memory. */
 function test(name: string, body: (world: InProcessFleet, broker: MemoryBroker) => Promise<void>): void {
-  Deno.test(`operator: ${name}`, async () => {
-    const broker = new MemoryBroker();
-    const world = await InProcessFleet.open({
-      connect: () => Promise.resolve(broker.connect()),
-      close: () => Promise.resolve(),
-    });
-    try {
+  Deno.test(`operator: ${name}`, () =>
+    withFleetInMemory(async (world, broker) => {
       await world.operator();
       await body(world, broker);
-    } finally {
-      await world.close();
-    }
-  });
+    }));
 }
 
 test("the first device info makes a device without groups, visible and placed nowhere", async (world) => {

@@ -1,8 +1,8 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
+import { TEST_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
-import { TEST_BOUNDS } from "../../../testing/operator/in_process_fleet.ts";
 
 testOnNats("a broker that dies and comes back costs no device and no attempt", async (world, server) => {
   // Long enough that a busy machine does not make a device stale by itself.

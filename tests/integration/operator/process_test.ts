@@ -2,13 +2,15 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { BUILD_VERSION } from "../../../contracts/build_info.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../../contracts/operator_info.ts";
-import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import { connectAdminBus } from "../../../lib/bus/admin_bus.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
+import { startChild } from "../../../testing/child_process.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
+import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
 
 const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteIntervalMs: 20 };
 
@@ -20,7 +22,7 @@ Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends wit
   await server.kill9();
   try {
     await withConfig(configFor(server.url), async (path) => {
-      const operator = new OperatorProcess(["--config", path]);
+      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
       await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
       await server.restart();
       await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
@@ -42,7 +44,7 @@ Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends wit
 
 Deno.test("fleet-operator ends with 0 on SIGTERM while it waits for NATS", async () => {
   await withConfig(configFor("nats://127.0.0.1:1"), async (path) => {
-    const operator = new OperatorProcess(["--config", path]);
+    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
     assertEquals(await operator.end("SIGTERM"), 0);
   });
@@ -61,7 +63,7 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
     await new ScriptedDevice(bus, "d2").publishInfo();
     const before = [await store.list("Device"), await store.list("AgentRelease")];
     await withConfig(configFor(server.url), async (path) => {
-      const operator = new OperatorProcess(["--config", path, "--observe"]);
+      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path, "--observe"]) });
       const writes = () =>
         operator.stdout.split("\n").filter((line) => line !== "").map((line) => {
           const { write, name, attempt } = JSON.parse(line);
@@ -87,7 +89,7 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
 
 Deno.test("fleet-operator names every problem of its configuration and ends with 78", async () => {
   await withConfig({ nats: { servers: [] }, replicas: 2 }, async (path) => {
-    const operator = new OperatorProcess(["--config", path]);
+    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     assertEquals(await operator.end(), 78);
     for (const field of ["nats.servers", "replicas"]) assertStringIncludes(operator.stderr, field);
   });
@@ -100,7 +102,7 @@ Deno.test("fleet-operator does not start on a bucket that cannot be made right",
     const wrong = BUCKET_SPECS.map((spec) => ({ ...spec, storage: "memory" as const }));
     await bus.ensureBuckets(wrong, 10, 1);
     await withConfig(configFor(server.url), async (path) => {
-      const operator = new OperatorProcess(["--config", path]);
+      const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
       assert(await operator.end() !== 0);
       assertStringIncludes(operator.stderr, "E_BUS_BUCKET_CONFLICT");
     });
@@ -111,15 +113,15 @@ Deno.test("fleet-operator does not start on a bucket that cannot be made right",
 });
 
 Deno.test("fleet-operator --version and --help", async () => {
-  const version = new OperatorProcess(["--version"]);
+  const version = startChild({ command: fromSource("fleet-operator", ["--version"]) });
   assertEquals([await version.end(), version.stdout, version.stderr], [
     0,
     "fleet-operator 0.0.0-unbuilt (source)\n",
     "",
   ]);
-  const help = new OperatorProcess(["--help"]);
+  const help = startChild({ command: fromSource("fleet-operator", ["--help"]) });
   assertEquals(await help.end(), 0);
   assertStringIncludes(help.stdout, "--observe");
-  const wrong = new OperatorProcess(["--nope"]);
+  const wrong = startChild({ command: fromSource("fleet-operator", ["--nope"]) });
   assertEquals([await wrong.end(), wrong.stdout], [64, ""]);
 });

@@ -6,9 +6,9 @@ import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { SCHEDULE_RUNS_KEPT } from "../../../operator/schedules/schedules.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
 import { endedStatus, runSpec } from "../../../testing/samples/task_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 

@@ -1,16 +1,16 @@
+import { assert, assertEquals } from "@std/assert";
 import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { TaskRun, TaskRunStatus } from "../../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 
 /**
  * Operators that are killed between any two writes of a run, and several of them at once: the run ends as if there had
  * been one that lived, and no device gets its intent twice.
  */
-import { assert, assertEquals } from "@std/assert";
 
 const TASK_BUCKETS: ReadonlySet<BucketName> = new Set([
   BUCKETS.taskPlan,

@@ -1,9 +1,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { observing } from "../../../operator/runtime/observe.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 testOnNats(
   "tasks: in observe mode what would be frozen, written and withdrawn is printed, and nothing is",

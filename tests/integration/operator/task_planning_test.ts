@@ -2,14 +2,14 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
 import type { ResourceKind } from "../../../contracts/resource.ts";
+import type { StoreEvent } from "../../../fleet/resource_store.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { BucketGroupSource } from "../../../operator/cache/group_source.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import type { StoreEvent } from "../../../fleet/resource_store.ts";
-import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
 
 function testPlanning(name: string, body: (tasks: FleetTasks, delay: Delay) => Promise<void>): void {
   testOnNats(`tasks: ${name}`, async (world) => {

@@ -1,9 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS, runKey } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 testOnNats("tasks: a run deleted between two watches is forgotten, and its intents are withdrawn", async (world) => {
   const tasks = new FleetTasks(world);

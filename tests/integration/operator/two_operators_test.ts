@@ -2,9 +2,9 @@ import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
 import { agentUpgradeAttempt } from "../../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { decodeBytes } from "../../../contracts/codec.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
-import { testOnNats } from "../../../testing/operator/nats_world.ts";
+import { testOnNats } from "../../../testing/operator/brokers.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const DEVICES = 60;
 const IDS = Array.from({ length: DEVICES }, (_, index) => `d${index}`);

@@ -1,12 +1,14 @@
 /** A person at `fleetctl`, the operator and the agent as processes, a real broker and a real Podman. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
-import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
 import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
-import { OperatorProcess, withConfig } from "../../../testing/operator/operator_process.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
+import { startChild } from "../../../testing/child_process.ts";
+import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
+import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
+import { withConfig } from "../../../testing/temp_files.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 const missing = await podmanMissing();
 const skipped = missing === undefined ? "" : ` (skipped: ${missing})`;
@@ -88,7 +90,7 @@ Deno.test({
       const nats = { servers: [fixture.nats.url], user: OPERATOR.user, passwordFile };
       const bounds = { natsReconnectMinMs: 20, natsReconnectMaxMs: 200, statusWriteIntervalMs: 50 };
       await withConfig({ nats, fleetSize: 10, bounds }, async (config) => {
-        let operator = new OperatorProcess(["--config", config]);
+        let operator = startChild({ command: fromSource("fleet-operator", ["--config", config]) });
         const agent = await fixture.startReady();
         await Deno.writeTextFile(
           `${fixture.root}/fleet.yaml`,
@@ -106,7 +108,7 @@ Deno.test({
         await operator.end("SIGKILL");
         await Deno.writeTextFile(`${fixture.root}/web.yaml`, deploymentFile(`${podman.registry.host}/none:1`, "bye"));
         await fleetctl("apply", "-f", "web.yaml");
-        operator = new OperatorProcess(["--config", config]);
+        operator = startChild({ command: fromSource("fleet-operator", ["--config", config]) });
         await waitUntil("the failure", async () => await figures() === "0/1 failed 1", 60_000);
         // What ran before runs on while its successor cannot be had.
         assertEquals(await running(), "foreign running,web.app running");

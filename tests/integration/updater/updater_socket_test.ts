@@ -375,18 +375,11 @@ while True:
     data += part
 print(json.loads(data)["state"]["updaterVersion"])
 `;
-
-async function hasPython(): Promise<boolean> {
-  try {
-    return (await new Deno.Command("python3", { args: ["-c", ""] }).output()).success;
-  } catch {
-    return false;
-  }
-}
+import { canRun } from "../../../testing/run_program.ts";
 
 Deno.test({
   name: "a client in another language is served",
-  ignore: !await hasPython(),
+  ignore: !canRun("python3", ["-c", ""]),
   fn: () =>
     withSocket({}, async ({ path }) => {
       const { stdout, stderr } = await new Deno.Command("python3", { args: ["-c", PYTHON_CLIENT, path] }).output();

@@ -6,12 +6,12 @@
  */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
+import { freePort } from "../../../testing/free_port.ts";
+import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
-import { freePort } from "../../../testing/servers/nats/control_plane.ts";
 import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import type { Device } from "../device.ts";
 import type { LabFleet } from "../lab_fleet.ts";
 import type { Scenario } from "../scenario.ts";

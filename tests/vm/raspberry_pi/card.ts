@@ -3,8 +3,8 @@
  *
  * @module
  */
+import { runProgram } from "../../../testing/run_program.ts";
 import { endingWithUs } from "../../lab/run_folder.ts";
-import { runProgram } from "../../lab/run_program.ts";
 
 const LABEL_ID = "f1ee7001";
 const BOOT_START_MIB = 8;
