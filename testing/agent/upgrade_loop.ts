@@ -197,3 +197,14 @@ export class UpgradeLife {
     await this.bus.close();
   }
 }
+
+/** Runs a test on a new device whose upgrade loop has started. */
+export async function onDevice(test: (device: FakeDevice, life: UpgradeLife) => Promise<void>): Promise<void> {
+  const device = await new FakeDevice().prepare();
+  const life = await UpgradeLife.start(device);
+  try {
+    await test(device, life);
+  } finally {
+    await life.kill();
+  }
+}

@@ -128,7 +128,7 @@ Deno.test("status reports a server's certificate that ends tomorrow", async () =
   await using folder = await tempFolder();
   await Deno.writeTextFile(`${folder.dir}/operator.json`, JSON.stringify({ nats: { servers: [tls.url] } }));
   const config = await loadConfig(`${folder.dir}/operator.json`);
-  await using _operator = start(config, () => openTestBus(tls, { tls: { caFile: tls.caFile } }));
+  await using _operator = startOperator({ config, connect: () => openTestBus(tls, { tls: { caFile: tls.caFile } }) });
   const login = `--server ${tls.url} --ca-file ${tls.caFile}`;
   await reports(login, "ServerCertificateExpires");
   await fails(`${login} status`, 11, notAfter.toISOString());

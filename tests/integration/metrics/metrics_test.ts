@@ -4,12 +4,13 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { listen } from "../../../operator/metrics/listener.ts";
 import { Monitor } from "../../../operator/metrics/monitor.ts";
-import { OperatorProcess } from "../../../testing/operator/operator_process.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { samplesOf } from "../../../testing/servers/prometheus/promtool.ts";
 import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { startChild } from "../../../testing/child_process.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
 
 async function ask(port: number, path: string, method = "GET"): Promise<string> {
   const response = await fetch(`http://127.0.0.1:${port}${path}`, { method });
@@ -22,7 +23,7 @@ Deno.test("fleet-operator stays healthy without NATS, but is ready and reports t
   await server.kill9();
   const bounds = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100 };
   await withConfig({ nats: { servers: [server.url] }, fleetSize: 10, metrics: { port: 0 }, bounds }, async (path) => {
-    const operator = new OperatorProcess(["--config", path]);
+    const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     await using _operator = { [Symbol.asyncDispose]: async () => assertEquals(await operator.end("SIGTERM"), 0) };
     const port = Number(
       await waitUntil(

@@ -4,27 +4,21 @@ import { SERVICE_START_TIMEOUT_MS, SERVICE_STOP_TIMEOUT_MS } from "../../../cont
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { UPDATER_SHUTDOWN_MS } from "../../../updater/commands/serve.ts";
 import { SERVICE_RESTART_DELAY_MS } from "../../../updater/services/service_manager.ts";
+import { canRun, tryProgram } from "../../../testing/run_program.ts";
 
 const FOLDER = fileURLToPath(new URL("../../../deploy/systemd", import.meta.url));
 const AGENT = "fleet-agent.service";
 const UPDATER = "fleet-updater.service";
 
 function hasAnalyze(): boolean {
-  try {
-    return new Deno.Command("systemd-analyze", { args: ["--version"], stdout: "null", stderr: "null" }).outputSync()
-      .success;
-  } catch {
-    return false;
-  }
+  return canRun("systemd-analyze", ["--version"]);
 }
 
 async function analyze(args: readonly string[]): Promise<string> {
-  const { stdout, stderr, code } = await new Deno.Command("systemd-analyze", {
-    args: [...args],
+  const { code, out, err } = await tryProgram("systemd-analyze", args, {
     env: { LC_ALL: "C.UTF-8", SYSTEMD_COLORS: "0" },
-    stdin: "null",
-  }).output();
-  return `${code}\n${new TextDecoder().decode(stdout)}${new TextDecoder().decode(stderr)}`;
+  });
+  return `${code}\n${out}${err}`;
 }
 
 async function settings(unit: string): Promise<Map<string, string>> {

@@ -8,6 +8,7 @@ import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socke
 import { newerAttempt, statusComplete } from "../../../testing/samples/upgrade_documents.ts";
 import { WIRE_SAMPLES } from "../../../testing/samples/wire_samples.ts";
 import { readWirePages } from "../../golden/wire_pages.ts";
+import { canRun } from "../../../testing/run_program.ts";
 
 const page = await readWirePages();
 
@@ -19,16 +20,8 @@ function block(language: string, text: string): string {
   return found;
 }
 
-async function runs(command: string): Promise<boolean> {
-  try {
-    return (await new Deno.Command(command, { args: ["-V"], stdout: "null", stderr: "null" }).output()).success;
-  } catch {
-    return false;
-  }
-}
-
-const python = await runs("python3");
-const socat = await runs("socat");
+const python = canRun("python3", ["-V"]);
+const socat = canRun("socat", ["-V"]);
 
 interface Run {
   readonly code: number;
