@@ -6,6 +6,7 @@
  */
 
 import { createHash } from "node:crypto";
+import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { sourcePaths } from "../../../build/source_tree.ts";
@@ -37,6 +38,8 @@ export interface InstallRunOptions {
   readonly shell?: string;
   /** Kill everything before the call with this number of a command that changes something. */
   readonly killAt?: number;
+  /** Copy the device before each such call, for `restore`. */
+  readonly copies?: boolean;
 }
 
 /** A device and the releases for it; everything stands below one temporary folder. */
@@ -65,14 +68,14 @@ export class InstallSandbox {
 
   async #make(): Promise<void> {
     for (const folder of ["etc", "run/systemd/system", "usr/lib", "var/lib"]) {
-      await Deno.mkdir(join(this.root, folder), { recursive: true });
+      Deno.mkdirSync(join(this.root, folder), { recursive: true });
     }
-    for (const folder of ["state", "fakes", "killers"]) await Deno.mkdir(join(this.directory, folder));
+    for (const folder of ["state", "fakes", "killers", "copies"]) Deno.mkdirSync(join(this.directory, folder));
     for (const [fake, names] of Object.entries(FAKE_COMMANDS)) {
-      for (const name of names) await Deno.symlink(join(FAKES, fake), join(this.directory, "fakes", name));
+      for (const name of names) Deno.symlinkSync(join(FAKES, fake), join(this.directory, "fakes", name));
     }
     for (const name of [...CHANGING_COMMANDS, ...Object.values(FAKE_COMMANDS).flat()]) {
-      await Deno.symlink(join(FAKES, "killer"), join(this.directory, "killers", name));
+      Deno.symlinkSync(join(FAKES, "killer"), join(this.directory, "killers", name));
     }
     await Deno.writeTextFile(this.path("password"), "secret\n", { mode: 0o600 });
   }
@@ -142,7 +145,7 @@ export class InstallSandbox {
 
   /** Runs install.sh. */
   async run(args: readonly string[], options: InstallRunOptions = {}): Promise<InstallRun> {
-    const { env = {}, killAt, shell = "sh" } = options;
+    const { copies = false, env = {}, killAt, shell = "sh" } = options;
     const fakes = this.path("fakes");
     const path = await systemPath();
     const count = this.path("kill-count");
@@ -151,13 +154,14 @@ export class InstallSandbox {
       args: ["--wait", shell, INSTALL, ...args],
       clearEnv: true,
       env: {
-        PATH: killAt === undefined ? `${fakes}:${path}` : `${this.path("killers")}:${fakes}:${path}`,
+        PATH: killAt === undefined && !copies ? `${fakes}:${path}` : `${this.path("killers")}:${fakes}:${path}`,
         FAKE_STATE: this.state,
         FAKE_ROOT: this.root,
         FAKE_UNITS: this.device("/etc/systemd/system"),
         FAKE_HOME: this.device("/var/lib/harmony-fleet/home"),
         KILL_AT: String(killAt ?? 0),
         KILL_COUNT: count,
+        KILL_COPIES: copies ? this.path("copies") : "",
         KILL_FAKES: fakes,
         KILL_PATH: `${fakes}:${path}`,
         TMPDIR: this.directory,
@@ -171,6 +175,14 @@ export class InstallSandbox {
   /** How many calls of changing commands the last run made. */
   async calls(): Promise<number> {
     return Number(await Deno.readTextFile(this.path("kill-count")));
+  }
+
+  /** Puts the device back as it was before a call of the run that made copies. Each copy serves once. */
+  async restore(call: number): Promise<void> {
+    for (const name of ["root", "state"]) {
+      await Deno.remove(this.path(name), { recursive: true });
+      await Deno.rename(this.path("copies", `${call}-${name}`), this.path(name));
+    }
   }
 
   /** What was ordered of the system, one order per line. */
@@ -191,20 +203,20 @@ export class InstallSandbox {
   /** Everything on the device: mode, and content or target, by path. */
   async tree(folder = this.root): Promise<Record<string, string>> {
     const found: Record<string, string> = {};
-    const walk = async (current: string): Promise<void> => {
-      for await (const { name } of Deno.readDir(current)) {
+    const walk = (current: string): void => {
+      for (const { name } of Deno.readDirSync(current)) {
         const path = join(current, name);
-        const info = await Deno.lstat(path);
+        const info = Deno.lstatSync(path);
         const shown = path.slice(folder.length);
         const mode = ((info.mode ?? 0) & 0o7777).toString(8);
-        if (info.isSymlink) found[shown] = `-> ${await Deno.readLink(path)}`;
+        if (info.isSymlink) found[shown] = `-> ${Deno.readLinkSync(path)}`;
         else if (info.isDirectory) {
           found[shown] = `${mode} folder`;
-          await walk(path);
-        } else found[shown] = `${mode} ${await Deno.readTextFile(path)}`;
+          walk(path);
+        } else found[shown] = `${mode} ${Deno.readTextFileSync(path)}`;
       }
     };
-    await walk(folder);
+    walk(folder);
     return Object.fromEntries(Object.entries(found).sort(([a], [b]) => a < b ? -1 : 1));
   }
 }
@@ -223,15 +235,16 @@ async function makeSystemPath(): Promise<string> {
   const target = await Deno.makeTempDir();
   addEventListener("unload", () => Deno.removeSync(target, { recursive: true }));
   const folders: string[] = [];
-  for (const folder of (Deno.env.get("PATH") ?? "").split(":")) {
-    const names = (await Array.fromAsync(Deno.readDir(folder)).catch(() => [])).map(({ name }) => name);
+  const existing = (Deno.env.get("PATH") ?? "").split(":").filter((folder) => existsSync(folder));
+  for (const folder of new Set(existing.map((folder) => Deno.realPathSync(folder)))) {
+    const names = readdirSync(folder);
     if (!names.some((name) => GIVEN_BY_TESTS.has(name))) {
       folders.push(folder);
       continue;
     }
     const links = join(target, String(folders.length));
     await Deno.mkdir(links);
-    for (const name of names) if (!GIVEN_BY_TESTS.has(name)) await Deno.symlink(join(folder, name), join(links, name));
+    for (const name of names) if (!GIVEN_BY_TESTS.has(name)) Deno.symlinkSync(join(folder, name), join(links, name));
     folders.push(links);
   }
   return folders.join(":");

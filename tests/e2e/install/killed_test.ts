@@ -34,36 +34,49 @@ interface Killed {
   readonly always?: (world: InstallSandbox, when: string) => Promise<void>;
 }
 
-/** Kills a run before each of its changes, and lets another one finish. */
-async function killEverywhere({ args, begin, always = () => Promise.resolve() }: Killed): Promise<void> {
-  let wanted: Record<string, string> = {};
-  let calls = 0;
-  await InstallSandbox.use(async (world) => {
+/** All that a run can see: the device and what its stand-ins remember, but not their logs. */
+async function visible(world: InstallSandbox): Promise<string> {
+  const { "/log": _log, "/runs": _runs, ...remembered } = await world.tree(world.state);
+  return JSON.stringify([await world.tree(), remembered]);
+}
+
+/**
+ * Lets a run finish what a kill before each change of another one leaves. One run copies the device at all those
+ * moments, and one real kill shows that the copies are faithful.
+ */
+function killEverywhere({ args, begin, always = () => Promise.resolve() }: Killed): Promise<void> {
+  return InstallSandbox.use(async (world) => {
     await begin(world);
-    const { code, err } = await world.live(args(world), { killAt: -1 });
+    const { code, err } = await world.live(args(world), { copies: true });
     assertEquals([code, err], [0, ""]);
-    calls = await world.calls();
-    wanted = await settled(world);
-  });
-  assert(calls > 20, `${calls} calls`);
-  const one = (killAt: number) =>
-    InstallSandbox.use(async (world) => {
-      const when = `killed at ${killAt} of ${calls}`;
-      await begin(world);
-      const killed = await world.live(args(world), { killAt });
-      assertEquals(killed.code, KILLED, `${when}: ${killed.err}`);
+    const calls = await world.calls();
+    assert(calls > 20, `${calls} calls`);
+    const wanted = await settled(world);
+    const left: string[] = [];
+    for (let call = 1; call <= calls; call++) {
+      const when = `killed at ${call} of ${calls}`;
+      await world.restore(call);
+      // Many calls change nothing.
+      const found = await visible(world);
+      const isNew = !left.includes(found);
+      left.push(found);
+      if (!isNew) continue;
       await assertWhole(world, when);
       await always(world, when);
       const { code, err } = await world.live(args(world));
       assertEquals([code, err], [0, ""], when);
       assertEquals(await settled(world), wanted, when);
+    }
+    await InstallSandbox.use(async (other) => {
+      const killAt = Math.ceil(calls * 0.75);
+      await begin(other);
+      const killed = await other.live(args(other), { killAt });
+      assertEquals(killed.code, KILLED, killed.err);
+      assertEquals(await visible(other), left[killAt - 1]);
+      const { code, err } = await other.live(args(other));
+      assertEquals([code, err, await settled(other)], [0, "", wanted]);
     });
-  const numbers = Array.from({ length: calls }, (_, index) => index + 1);
-  // Two at once: a run mostly waits for small programs.
-  const worker = async () => {
-    for (let next = numbers.shift(); next !== undefined; next = numbers.shift()) await one(next);
-  };
-  await Promise.all([worker(), worker()]);
+  });
 }
 
 Deno.test("a first install that was killed before any of its changes is finished by the next run", () =>
