@@ -1,6 +1,8 @@
 /** What today's operator and `fleetctl status` can tell about an agent of an earlier release. */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { RESTARTS_IN_A_ROW_MIN } from "../../fleet/devices/vitals.ts";
+import { succeeds } from "../../testing/fleetctl/run_command.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
 import { testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, until } from "./mixed_fleet.ts";
 
@@ -10,7 +12,11 @@ testWithRelease("status reports an earlier agent that keeps restarting, or has l
     devices: { "device-1": { agent: { version, path: programs["fleet-agent"].path } } },
   });
   await mixed.place();
-  const untilSaid = (text: string) => until(text, async () => (await mixed.run("status")).includes(text));
+  // In this process: a program for each look would keep a core busy.
+  const status = () => succeeds(`--config ${mixed.fleetctl.configFile} status`);
+  const untilSaid = async (text: string) => {
+    await waitUntil(text, async () => (await status()).includes(text), 60_000, 500);
+  };
   await untilSaid("Nothing needs you now. 1 of 1 device online.");
   const [device] = mixed.fleet.devices;
   const infos = await mixed.fleet.bus.bucket(BUCKETS.deviceInfo);

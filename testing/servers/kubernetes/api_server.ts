@@ -13,6 +13,8 @@ const SEARCH_PATH = `${import.meta.dirname}/../../../.tools/bin:${Deno.env.get("
 const START_TIMEOUT_MS = 180_000;
 const POLL_MS = 200;
 const LOG_TAIL_CHARS = 2_000;
+/** The most that etcd takes in one transaction. */
+const ETCD_BATCH = 128;
 
 /** Why no API server can be started here, or null. */
 export function missingApiServer(): string | null {
@@ -88,6 +90,7 @@ export class ApiServer {
   readonly kubeconfig: string;
   readonly #client: Deno.HttpClient;
   #port = 0;
+  #etcdUrl = "";
   #daemons: Daemon[] = [];
   #serial = 0;
 
@@ -159,7 +162,7 @@ export class ApiServer {
     const child = new Deno.Command(findProgram(name, SEARCH_PATH) ?? name, {
       args: [...args],
       clearEnv: true,
-      env: { PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
+      env: { GOGC: "400", PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
       stdin: "piped",
       stdout: "piped",
       stderr: "piped",
@@ -199,6 +202,32 @@ export class ApiServer {
     return path;
   }
 
+  /**
+   * Copies a custom resource, with its status, under other names. It writes straight into etcd, which spares the server
+   * the admission of each copy.
+   */
+  async copy(path: string, names: readonly string[]): Promise<void> {
+    const [, , group, , , namespace, plural, original] = path.split("/");
+    const key = (name = original) => btoa(`/registry/${group}/${plural}/${namespace}/${name}`);
+    const { kvs: [{ value }] } = await this.#etcd("range", { key: key() });
+    const stored = atob(value);
+    const { uid } = JSON.parse(stored).metadata;
+    for (let start = 0; start < names.length; start += ETCD_BATCH) {
+      const success = names.slice(start, start + ETCD_BATCH).map((name) => {
+        const text = stored.replaceAll(`"${original}"`, `"${name}"`).replaceAll(uid, crypto.randomUUID());
+        return { requestPut: { key: key(name), value: btoa(text) } };
+      });
+      await this.#etcd("txn", { success });
+    }
+  }
+
+  async #etcd(call: string, request: object): Promise<ApiAnswer["body"]> {
+    const init = { client: this.#client, method: "POST", body: JSON.stringify(request) };
+    const response = await fetch(`${this.#etcdUrl}/v3/kv/${call}`, init);
+    if (!response.ok) throw new Error(`Cannot ask etcd for a ${call}: ${await response.text()}`);
+    return await response.json();
+  }
+
   /** Kills the API server and etcd, and starts them again at the same address. */
   async restart(whileDown?: () => unknown): Promise<void> {
     await this.#kill();
@@ -232,7 +261,7 @@ export class ApiServer {
 
   #spawn(port: number): void {
     const { directory } = this;
-    const etcd = `http://127.0.0.1:${freePort()}`;
+    const etcd = this.#etcdUrl = `http://127.0.0.1:${freePort()}`;
     const peer = "http://127.0.0.1:0";
     this.#daemons.push(
       new Daemon("etcd", {

@@ -1,5 +1,6 @@
 import { Buffer } from "node:buffer";
 import { sign } from "node:crypto";
+import { connect, createServer, type Socket } from "node:net";
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
@@ -7,6 +8,7 @@ import { type ClientOptions, KUBE_PAGE_ITEMS, KubeClient } from "../../../fleet/
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
 import { collectionPath } from "../../../fleet/stores/kubernetes/objects.ts";
 import { clusterFleet, manifest, WAIT_MS } from "../../../testing/operator/cluster_fleet.ts";
+import { KubernetesStore } from "../../../fleet/stores/kubernetes/store.ts";
 import type { ApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { adminLogin, installCrds, operatorLogin } from "../../../testing/servers/kubernetes/fleet_namespace.ts";
 import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
@@ -99,6 +101,66 @@ test("a watch from a version that the server has not reached is given up", async
   await assertRejects(() => devices.watch("999999999").next(), FleetError, "no answer within 300 ms");
 });
 
+test("the API server's 404 for an unknown group is a missing CRD", async (server) => {
+  const client = new KubeClient(await readKubeconfig([server.kubeconfig]));
+  const path = "/apis/unknown.example/v1alpha1/namespaces/default/devices";
+  const read = () => client.request({ what: "read", path }).finally(() => client.close());
+  await assertRejects(read, FleetError, "its CRD is not installed");
+});
+
+/** Closes connections that have been idle for two seconds. */
+async function startBalancer(targetPort: number) {
+  const sockets = new Set<Socket>();
+  let cuts = 0;
+  const listener = createServer((near) => {
+    const far = connect(targetPort, "127.0.0.1");
+    near.setTimeout(2_000, () => (cuts++, near.destroy()));
+    for (const [from, to] of [[near, far], [far, near]] as const) {
+      sockets.add(from);
+      from.on("error", () => {}).on("close", () => to.destroy()).pipe(to);
+    }
+  });
+  await new Promise<void>((resolve) => listener.listen(0, "127.0.0.1", resolve));
+  return {
+    url: `https://127.0.0.1:${(listener.address() as { port: number }).port}`,
+    nextCut() {
+      const before = cuts;
+      return waitUntil("a cut", () => cuts > before, WAIT_MS);
+    },
+    async [Symbol.asyncDispose]() {
+      for (const socket of sockets) socket.destroy();
+      await new Promise((resolve) => listener.close(resolve));
+    },
+  };
+}
+
+test("a watch behind a balancer that closes idle connections goes on without a new list", async (server) => {
+  const { access } = await adminLogin(server);
+  await using balancer = await startBalancer(Number(new URL(access.server).port));
+  using stack = new DisposableStack();
+  const open = (url: string) =>
+    stack.adopt(new KubernetesStore({ ...access, server: url }, { fieldManager: "test" }), (store) => store.close());
+  const [direct, balanced] = [open(access.server), open(balancer.url)];
+  await direct.create("Device", { name: "d1", labels: {}, spec: { groups: [] } });
+  const kinds: string[] = [];
+  const ending = new AbortController();
+  const watching = (async () => {
+    for await (const { kind } of balanced.watch("Device", ending.signal)) kinds.push(kind);
+  })();
+  try {
+    for (const [index, name] of ["d2", "d3"].entries()) {
+      await waitUntil("the events so far", () => kinds.length >= 2 + index, WAIT_MS);
+      await balancer.nextCut();
+      await direct.create("Device", { name, labels: {}, spec: { groups: [] } });
+    }
+    await waitUntil("the last event", () => kinds.length >= 4, WAIT_MS);
+    assertEquals(kinds, ["put", "current", "put", "put"]);
+  } finally {
+    ending.abort();
+    await watching;
+  }
+});
+
 test("unread watches do not block requests", async (server) => {
   using devices = devicesOf((await adminLogin(server)).access);
   const annotations = { filler: "x".repeat(250_000) };
@@ -116,13 +178,8 @@ test("10,000 devices are listed in pages, and make no resource larger than 100 d
   const buckets = { specs: BUCKET_SPECS, fleetSize: 10_000, replicas: 1 };
   await world.release("stable");
   await world.deployment("web");
-  let count = 0;
+  const names = Array.from({ length: 10_000 }, (_, index) => `d${index}`);
   const sizesAt = async (targets: number) => {
-    await Promise.all(Array.from({ length: 32 }, async () => {
-      while (count < targets) {
-        await store.create("Device", { name: `d${count++}`, labels: {}, spec: { groups: ["edge"] } });
-      }
-    }));
     const stop = await fleet.operator("cluster", { buckets, statusWriteIntervalMs: 1_000 });
     const read = () => Promise.all([store.get("AgentRelease", "stable"), store.get("FleetDeployment", "web")]);
     const isCounted = async () =>
@@ -136,7 +193,11 @@ test("10,000 devices are listed in pages, and make no resource larger than 100 d
       JSON.stringify(resource).replaceAll(/\d+/g, "0").length
     );
   };
-  assertEquals(await sizesAt(100), await sizesAt(10_000));
+  const create = (name: string) => store.create("Device", { name, labels: {}, spec: { groups: ["edge"] } });
+  await Promise.all(names.slice(0, 100).map(create));
+  const sizes = await sizesAt(100);
+  await server.copy(fleet.path("Device", "d0"), names.slice(100));
+  assertEquals(await sizesAt(10_000), sizes);
   using devices = devicesOf(fleet.access);
   assertEquals((await devices.pages()).map(({ items }) => items.length), Array(20).fill(KUBE_PAGE_ITEMS));
 });

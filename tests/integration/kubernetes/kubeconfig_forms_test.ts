@@ -5,7 +5,6 @@ import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { FleetError } from "../../../contracts/errors.ts";
 import { KubeClient } from "../../../fleet/stores/kubernetes/client.ts";
 import { type ClusterAccess, readKubeconfig } from "../../../fleet/stores/kubernetes/kubeconfig.ts";
-import { sharedApiServer } from "../../../testing/servers/kubernetes/shared_server.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { fleetctlTest } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
@@ -112,10 +111,4 @@ Deno.test("a proxy's 404 is not taken for a missing CRD", async () => {
   await using server = serve(() => new Response("404 page not found\n", { status: 404 }));
   const { code } = await assertRejects(() => get(server.access), FleetError, "a proxy or another server answered");
   assertEquals(code, "E_STORE_UNREACHABLE");
-});
-
-sharedApiServer()("the API server's 404 for an unknown group is a missing CRD", async (server) => {
-  const access = await readKubeconfig([server.kubeconfig]);
-  const path = "/apis/fleet.nationtech.io/v1alpha1/namespaces/default/devices";
-  await assertRejects(() => get(access, path), FleetError, "its CRD is not installed");
 });
