@@ -78,9 +78,11 @@ Deno.test({
   fn: async () => {
     await using fleet = await Fleet.start({ deviceIds: [], foreignDeviceIds: [DEVICE_ID] });
     const releases = new Map<string, string>();
-    for (const version of ["1.0.0", "1.2.0"]) {
+    for (
+      const [version, ...programs] of [["1.0.0", "fleet-agent", "fleet-updater"], ["1.2.0", "fleet-agent"]] as const
+    ) {
       const release = `${fleet.directory}/release-${version}`;
-      await build(release, version, "fleet-agent", "fleet-updater", `--arch=${Deno.build.arch}`);
+      await build(release, version, ...programs, `--arch=${Deno.build.arch}`);
       releases.set(version, `${release}/bin/${Deno.build.arch}`);
     }
     const script = await buildScript({

@@ -45,11 +45,21 @@ function lessOne(permissions: readonly string[]): Map<string, string[]> {
   return less;
 }
 
-async function assertLeast(program: ProgramName, run: Run): Promise<void> {
+async function assertLeast(program: ProgramName, runs: readonly Run[]): Promise<void> {
   const { permissions } = PROGRAMS[program];
-  assertEquals(await run(permissions), null, "with all grants");
+  for (const run of runs) assertEquals(await run(permissions), null, "with all grants");
+  let order = runs;
+  const breaks = async (less: readonly string[]) => {
+    for (const run of order) {
+      if (await run(less) === null) continue;
+      // Neighboring grants mostly break the same run, and each run starts a program.
+      order = [run, ...order.filter((other) => other !== run)];
+      return true;
+    }
+    return false;
+  };
   const spare: string[] = [];
-  for (const [grant, less] of lessOne(permissions)) if (await run(less) === null) spare.push(grant);
+  for (const [grant, less] of lessOne(permissions)) if (!await breaks(less)) spare.push(grant);
   assertEquals(spare, [], "grants without which everything works");
 }
 
@@ -137,22 +147,25 @@ Deno.test("fleet-agent has the least permissions: without any one it is not read
     await using tls = await startTlsNatsServer();
     await using remote = await proxiedIssuer(fixture.root);
     const identity = { ...await remote.issuer.enroll("a", `${fixture.root}/key.json`), caFile: remote.caFile };
-    await assertLeast("fleet-agent", async (permissions) => {
+    const runWith = (
+      settings: Parameters<ProcessDevice["configure"]>[0],
+      check: (fixture: ProcessDevice, bootId: string) => Promise<string | null>,
+    ): Run =>
+    async (permissions) => {
       const bootId = crypto.randomUUID();
       fixture.permissions = permissions;
       fixture.environment = { FLEET_AGENT_BOOT_ID: bootId, SSL_CERT_FILE: tls.caFile, ...remote.env };
-      await fixture.configure({ identity, nats: { user: undefined, passwordFile: undefined } });
-      const noToken = await getsToken(fixture);
-      if (noToken !== null) return noToken;
-      await fixture.configure({ bounds: { natsRetryWindowMs: 2_000 } });
-      const problem = await reports(fixture, bootId);
-      if (problem !== null) return problem;
-      await fixture.configure({ nats: { servers: [tls.url] }, bounds: { natsRetryWindowMs: 2_000 } });
-      const distrust = await trustsSystem(fixture);
-      if (distrust !== null) return distrust;
-      await fixture.configure({ podman: { enabled: true } });
-      return await looksForPodman(fixture) ?? await pullsImage(fixture);
-    });
+      await fixture.configure(settings);
+      return await check(fixture, bootId);
+    };
+    const bounds = { natsRetryWindowMs: 2_000 };
+    await assertLeast("fleet-agent", [
+      runWith({ identity, nats: { user: undefined, passwordFile: undefined } }, getsToken),
+      runWith({ bounds }, reports),
+      runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem),
+      runWith({ podman: { enabled: true } }, looksForPodman),
+      runWith({}, pullsImage),
+    ]);
     assert(remote.proxy.asked.length > 0);
   }));
 
@@ -216,14 +229,12 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
     const said = await run(permissions, { ...seeds, tokens }, "auth-callout");
     return await Deno.stat(jwksFile).then(() => null, () => said);
   };
-  await assertLeast(
-    "fleet-operator",
-    async (permissions) =>
-      await savesKeys(permissions) ??
-        await logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }) ??
-        await logs(PLUGIN_RAN, permissions, { kubeconfig }) ??
-        await logs("caches are synced", permissions),
-  );
+  await assertLeast("fleet-operator", [
+    savesKeys,
+    (permissions) => logs("outside a cluster", permissions, { serviceAccountDirectory: tls.directory }),
+    (permissions) => logs(PLUGIN_RAN, permissions, { kubeconfig }),
+    (permissions) => logs("caches are synced", permissions),
+  ]);
   assert(remote.proxy.asked.length > 0);
 });
 
@@ -246,21 +257,26 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
       "apiVersion: fleet.nationtech.io/v1alpha1\nkind: Device\nmetadata: {name: d1}\nspec: {groups: [edge]}\n",
     );
     await writeKubeconfig(world.directory);
-    await assertLeast("fleetctl", async (permissions) => {
-      const lines = [["get", "devices"], ["apply", "--dry-run", "-f", file], ["--help"], ["artifact", "inspect", url]];
-      lines.push(["nats", "init", "--host", "localhost", "--dir", `${tls.directory}/${crypto.randomUUID()}`]);
-      for (const args of lines) {
-        const { code, out, err } = await world.run(args, { permissions, env: proxied });
-        if (code !== 0 || out === "") return `${args.join(" ")}: ${code}: ${err}`;
-      }
-      const home = { HOME: world.directory, KUBECONFIG: "" };
-      const onCluster = await world.run(["-n", "fleet", "get", "devices"], { permissions, env: home });
-      if (!onCluster.err.includes(PLUGIN_RAN)) return onCluster.err;
+    const prints = (args: () => string[]): Run => async (permissions) => {
+      const { code, out, err } = await world.run(args(), { permissions, env: proxied });
+      return code !== 0 || out === "" ? `${args().join(" ")}: ${code}: ${err}` : null;
+    };
+    const complains = (text: string, args: string[], env: Record<string, string>): Run => async (permissions) => {
+      const { err } = await world.run(args, { permissions, env });
+      return err.includes(text) ? null : err;
+    };
+    await assertLeast("fleetctl", [
+      prints(() => ["get", "devices"]),
+      prints(() => ["apply", "--dry-run", "-f", file]),
+      prints(() => ["--help"]),
+      prints(() => ["artifact", "inspect", url]),
+      prints(() => ["nats", "init", "--host", "localhost", "--dir", `${tls.directory}/${crypto.randomUUID()}`]),
+      complains(PLUGIN_RAN, ["-n", "fleet", "get", "devices"], { HOME: world.directory, KUBECONFIG: "" }),
       // Connected: what is missing there is the fleet.
-      const env = { SSL_CERT_FILE: tls.caFile };
-      const { err } = await world.run(["--server", tls.url, "get", "devices"], { permissions, env });
-      return err.includes("fleet-operator creates the buckets") ? null : err;
-    });
+      complains("fleet-operator creates the buckets", ["--server", tls.url, "get", "devices"], {
+        SSL_CERT_FILE: tls.caFile,
+      }),
+    ]);
   } finally {
     await host.close();
     await world.close();

@@ -10,10 +10,22 @@ const CHROMIUM = Deno.env.get("HARMONY_CHROMIUM") ||
   ["chromium", "chromium-browser", "google-chrome"].map((name) => findProgram(name)).find(Boolean);
 const NO_BROWSER = "no chromium in PATH or HARMONY_CHROMIUM";
 
+/** Chromium reads only the last such list, so this repeats what matters of Playwright's. */
+const UNUSED_FEATURES = [
+  ...["AvoidUnnecessaryBeforeUnloadCheckSync", "DestroyProfileOnBrowserClose", "HttpsUpgrades", "PaintHolding"],
+  ...["AimEnabled", "DialMediaRouteProvider", "GlobalMediaControls", "LensOverlay", "MediaRouter", "Translate"],
+  ...["NetworkTimeServiceQuerying", "OptimizationHints"],
+  // The browser's own controls are web pages, which cost more than ours.
+  ...["InitialWebUI", "PreloadTopChromeWebUI", "WebUIReloadButton"],
+  ...["WebUIOmniboxAimPopup", "WebUIOmniboxFullPopup", "WebUIOmniboxPopup"],
+  "SpareRendererForSitePerProcess",
+];
+
 export function launchBrowser(): Promise<Browser> {
   if (!CHROMIUM) throw new Error(`Cannot start a browser: ${NO_BROWSER}`);
   const loopbackOnly = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
-  return chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-quic", ...loopbackOnly] });
+  const args = ["--disable-gpu", "--disable-quic", `--disable-features=${UNUSED_FEATURES.join()}`, ...loopbackOnly];
+  return chromium.launch({ executablePath: CHROMIUM, args });
 }
 
 /** Also fails on an error in the page's script, or a breach of its content security policy. */

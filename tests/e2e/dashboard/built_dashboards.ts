@@ -5,12 +5,15 @@
  */
 import { buildScript } from "../../../build/script_form.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { keySubject } from "../../../contracts/subjects.ts";
 import { type RunningDashboard, startDashboard } from "../../../testing/fleetctl/fleetctl_program.ts";
 import type { ControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { BadNight } from "./bad_night.ts";
 
 /** Breaks out of text, attributes and raw-text elements alike, if anything fails to escape it. */
 export const MARKUP = `"'></title></textarea><img class=injected src=x>&amp;`;
+
+const BATCH = 1_000;
 
 async function built({ dir }: ControlPlane, program: "fleetctl" | "fleet-operator"): Promise<string> {
   return (await buildScript({ program, version: "1.0.0", outPath: `${dir}/${program}` })).path;
@@ -41,9 +44,12 @@ export async function storeBadNight(plane: ControlPlane, size: number, taint = "
   const buckets = new Map(
     await Promise.all(BUCKET_SPECS.map(async ({ name }) => [name, await bus.bucket(name)] as const)),
   );
-  const documents = new BadNight(Date.now(), size, taint)[Symbol.iterator]();
-  await Promise.all(Array.from({ length: 256 }, async () => {
-    for (const [bucket, key, bytes] of documents) await buckets.get(bucket)?.put(key, bytes);
-  }));
+  let count = 0;
+  for (const [bucket, key, bytes] of new BadNight(Date.now(), size, taint)) {
+    // A stream stores in order, so one acknowledgement covers the devices before it.
+    const isBatched = bucket === BUCKETS.resources && ++count % BATCH !== 0 && count < size;
+    if (isBatched) bus.core.connection.publish(keySubject(bucket, key), bytes);
+    else await buckets.get(bucket)?.put(key, bytes);
+  }
   return bus;
 }

@@ -25,15 +25,30 @@ export class Workspace implements Disposable {
   };
 
   /** Copies the tree instead of cloning it, so that uncommitted changes are tested too. */
-  async pack(): Promise<void> {
+  async commit(): Promise<void> {
     const listed = await this.run(REPOSITORY_ROOT, "git", "ls-files", "--cached", "--others", "--exclude-standard");
     for (const path of listed.split("\n")) {
       if (existsSync(join(REPOSITORY_ROOT, path))) cpSync(join(REPOSITORY_ROOT, path), join(this.repository, path));
     }
-    const git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid", "-c", "commit.gpgSign=false"];
+    const git = [
+      "git",
+      "-c",
+      "core.compression=0",
+      "-c",
+      "user.name=test",
+      "-c",
+      "user.email=test@example.invalid",
+      "-c",
+      "commit.gpgSign=false",
+    ];
     for (const args of [["init"], ["add", "."], ["commit", "-m", "Tree"]]) {
       await this.run(this.repository, ...git, ...args);
     }
+  }
+
+  /** Makes the tarball. */
+  async pack(): Promise<void> {
+    await this.commit();
     await buildPackage(join(this.repository, "dist", "package"));
     // Before version 11, npm runs `prepare` despite --ignore-scripts, which would need the network.
     await this.run(this.repository, "npm", "pack", "--ignore-scripts", "--script-shell=true");
