@@ -11,17 +11,16 @@ import { KubernetesStore } from "../../fleet/stores/kubernetes/store.ts";
 import { openFleet } from "../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../fleetctl/connection/settings.ts";
 import { runFleetctl } from "../../fleetctl/run_fleetctl.ts";
-import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
-import { createLogger } from "../../lib/log.ts";
 import { loadConfig } from "../../operator/config.ts";
 import type { OperatorOptions } from "../../operator/operator.ts";
-import { runOperator } from "../../operator/run_operator.ts";
 import { MemoryTerminal } from "../fakes/memory_terminal.ts";
 import type { ApiServer, KubectlOptions } from "../servers/kubernetes/api_server.ts";
 import { adminLogin, operatorLogin } from "../servers/kubernetes/fleet_namespace.ts";
 import { startNatsServer } from "../servers/nats/nats_server.ts";
 import { waitUntil } from "../wait_until.ts";
 import { InProcessFleet } from "./in_process_fleet.ts";
+import { natsBroker } from "./brokers.ts";
+import { startOperator } from "./start_operator.ts";
 
 /** Long enough for an API server on a busy machine. */
 export const WAIT_MS = 120_000;
@@ -40,9 +39,9 @@ export async function clusterFleet(server: ApiServer) {
   const { namespace } = access;
   const account = await operatorLogin(server, namespace);
   const nats = await startNatsServer();
-  const connect = () => connectAdminBus({ servers: [nats.url], name: "test", auth: { kind: "none" } });
+  const broker = natsBroker(nats);
   const store = new KubernetesStore(access, { fieldManager: "test" });
-  const world = await InProcessFleet.open({ connect, close: () => nats.stop() }, store);
+  const world = await InProcessFleet.open(broker, store);
   const stores = new DisposableStack();
   stores.defer(() => store.close());
   /** Why the operators' watches have failed. */
@@ -110,25 +109,18 @@ export async function clusterFleet(server: ApiServer) {
     /** Runs an operator as its program does, with probes and metrics. */
     async program(where: "cluster" | "embedded") {
       const file = `${server.directory}/${namespace}-operator.json`;
-      await Deno.writeTextFile(file, JSON.stringify({ nats: { servers: [nats.url] }, metrics: { port: 0 } }));
+      await Deno.writeTextFile(file, JSON.stringify({ nats: { servers: [nats.url] } }));
       const config = await loadConfig(file);
-      const lines: string[] = [];
-      const stop = new AbortController();
-      const running = runOperator({
+      const operator = startOperator({
         config: { ...config, bounds: { ...config.bounds, ...BOUNDS, statusWriteIntervalMs: 20 } },
         cluster: where === "cluster" ? account.access : undefined,
-        connect,
-        log: createLogger({ sink: (line) => lines.push(line) }),
-      }, stop.signal);
-      const port = await waitUntil("the port", () => /serving metrics.*?port\D+(\d+)/.exec(lines.join())?.[1]);
-      const get = async (path: string) => await (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+        connect: broker.connect,
+      });
+      await operator.says("serving metrics");
       return {
+        ...operator,
         answers: (path: string, text: RegExp) =>
-          waitUntil(`${text}`, async () => text.test(await get(path)), WAIT_MS, 100),
-        async [Symbol.asyncDispose]() {
-          stop.abort();
-          await running;
-        },
+          waitUntil(`${text}`, async () => text.test(await operator.get(path)), WAIT_MS, 100),
       };
     },
 

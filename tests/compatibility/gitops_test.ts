@@ -12,6 +12,7 @@ import { ApiServer, missingApiServer } from "../../testing/servers/kubernetes/ap
 import { sampleOf } from "../../testing/samples/resource_corpus.ts";
 import { installCrds } from "../../testing/servers/kubernetes/fleet_namespace.ts";
 import { importFrom, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
+import { startChild } from "../../testing/child_process.ts";
 
 testWithRelease("it reads the initial status of every kind, and that of an unreadable resource", async (earlier) => {
   const { KINDS } = await importFrom(earlier, "fleet/kinds/registry.ts");
@@ -31,7 +32,7 @@ testWithRelease("its operator handles every kind under today's CRDs", async ({ p
   const kubernetes = { kubeconfig: server.kubeconfig, namespace };
   await Deno.writeTextFile(config, JSON.stringify({ nats: { servers: [nats.url] }, kubernetes }));
   const args = ["--config", config];
-  undo.use(new Deno.Command(programs["fleet-operator"].path, { args, stdout: "null", stderr: "null" }).spawn());
+  undo.use(startChild({ command: [programs["fleet-operator"].path, ...args] }));
   world.device("d1");
   world.workloads("d1");
   const items = [

@@ -90,5 +90,5 @@ Deno.test("an agent with a key file", (t) =>
       await assertProblem({}, "its mode is 0644");
     });
 
-    assertEquals((await callout.stop()).code, 0);
+    assertEquals(await callout.stop(), 0);
   }));
