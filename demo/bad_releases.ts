@@ -4,7 +4,7 @@
  * @module
  */
 import { type ExpectedEnd, REFUSED, ROLLED_BACK } from "./expectation.ts";
-import type { ReleasePlan } from "./world/demo_world.ts";
+import type { ReleasePlan } from "./fleet/demo_fleet.ts";
 
 /** A bad release for one device. */
 export interface BadRelease extends ReleasePlan {

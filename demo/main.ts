@@ -10,8 +10,8 @@ import { DEMO_COMMAND, type DemoInvocation, HELP_TEXT, parseDemoArgs } from "./c
 import { runDemo } from "./run_demo.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";
 import { openScreen } from "./show/open_screen.ts";
-import { makeDemoDirectory } from "./world/demo_directory.ts";
-import { killOwnProcesses } from "./world/own_processes.ts";
+import { makeDemoDirectory } from "./fleet/demo_directory.ts";
+import { killOwnProcesses } from "./fleet/own_processes.ts";
 
 const EXIT = { ok: 0, wrong: 1, usage: 64, outputClosed: 141 } as const;
 /** Signals that end the demo, with the exit code of each. */

@@ -18,7 +18,7 @@ import { keepText } from "./keep_text.ts";
 import type { Screen } from "./show/screen.ts";
 import { Story, StoryEnded } from "./story.ts";
 import { Stopped, throwIfStopping } from "./stopping.ts";
-import { DemoWorld } from "./world/demo_world.ts";
+import { DemoFleet } from "./fleet/demo_fleet.ts";
 
 /** How the demo is run. */
 export interface DemoOptions {
@@ -43,7 +43,7 @@ export interface DemoOptions {
 export async function runDemo({ directory, screen, keep, auth, kubernetes, signal }: DemoOptions): Promise<boolean> {
   const startMs = performance.now();
   screen.lines(`Harmony Fleet: a whole fleet on this machine. See ${DEMO_COMMAND} --help for details.\n`);
-  const world = await DemoWorld.start(directory, signal, (what) => screen.activity(what), { auth, kubernetes });
+  const world = await DemoFleet.start(directory, signal, (what) => screen.activity(what), { auth, kubernetes });
   screen.activity(null);
   if (world.cluster) screen.lines(`Its resources are in the Kubernetes API server at ${world.cluster.server.url}.\n`);
   const board = new Board(world.fleet, screen);

@@ -17,7 +17,7 @@ import {
 } from "./expectation.ts";
 import type { Screen } from "./show/screen.ts";
 import { throwIfStopping } from "./stopping.ts";
-import type { DemoWorld } from "./world/demo_world.ts";
+import type { DemoFleet } from "./fleet/demo_fleet.ts";
 
 /** Longest wait for anything in the demo, in ms: several times what a busy machine needs. */
 const WAIT_TIMEOUT_MS = 60_000;
@@ -34,7 +34,7 @@ export class StoryEnded extends Error {
 
 /** The demo while it runs. */
 export class Story {
-  readonly world: DemoWorld;
+  readonly world: DemoFleet;
   readonly screen: Screen;
   readonly board: Board;
   readonly signal: AbortSignal;
@@ -49,7 +49,7 @@ export class Story {
   readonly #waits = new Set<string>();
   readonly #ending = new AbortController();
 
-  constructor(world: DemoWorld, screen: Screen, board: Board, signal: AbortSignal) {
+  constructor(world: DemoFleet, screen: Screen, board: Board, signal: AbortSignal) {
     this.world = world;
     this.screen = screen;
     this.board = board;

@@ -17,7 +17,7 @@ import { type LineServer, startLineServer } from "../measure/line_server.ts";
 import { memoryOf, MONITORING_CONFIG } from "./meters.ts";
 import { deviceIds, PASSWORD } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 
 /** Keeps each host within V8's default heap and its garbage collection pauses short. */

@@ -6,7 +6,7 @@
 import { expectEqual, tally } from "../expectation.ts";
 import type { Story } from "../story.ts";
 import { checkEveryUpgrade } from "./every_upgrade.ts";
-import { DEVICE_IDS, GROUP } from "../world/demo_world.ts";
+import { DEVICE_IDS, GROUP } from "../fleet/demo_fleet.ts";
 
 const VERSION = "1.1.0";
 

@@ -5,7 +5,7 @@
  */
 import { COMPLETES } from "../expectation.ts";
 import type { Story } from "../story.ts";
-import { DEVICE_IDS } from "../world/demo_world.ts";
+import { DEVICE_IDS } from "../fleet/demo_fleet.ts";
 
 /**
  * Checks that the upgrade of every device completes, and waits until each has reported the version.

@@ -7,7 +7,7 @@ import { type BadRelease, FIRST_BAD_RELEASES, SECOND_BAD_RELEASES } from "../bad
 import { expectEqual, ROLLED_BACK } from "../expectation.ts";
 import { seconds } from "../figures.ts";
 import type { Story } from "../story.ts";
-import { START_TIMEOUT_MS } from "../world/demo_world.ts";
+import { START_TIMEOUT_MS } from "../fleet/demo_fleet.ts";
 
 const PREVIOUS = "1.1.0";
 /** The one whose post-mortem is shown. */

@@ -6,8 +6,8 @@
 import { EXIT } from "../../fleetctl/errors.ts";
 import { expectEqual, ROLLED_BACK } from "../expectation.ts";
 import type { Story } from "../story.ts";
-import { DEVICE_IDS, GROUP } from "../world/demo_world.ts";
-import { devicesManifest } from "../world/manifests.ts";
+import { DEVICE_IDS, GROUP } from "../fleet/demo_fleet.ts";
+import { devicesManifest } from "../fleet/manifests.ts";
 
 const CANARY = "device-1";
 const VERSION = "1.4.0";

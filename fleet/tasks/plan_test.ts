@@ -9,7 +9,6 @@ import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
 import { leftOutDevices, leftOutDocuments, type PlanDocuments, planDocuments, PlanReader } from "./plan.ts";
 import { pure } from "../../testing/pure.ts";
 
-
 const RUN = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
 const NONCE = "8e3f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
 const ids = (prefix: string, count: number) =>

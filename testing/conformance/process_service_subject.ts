@@ -16,7 +16,7 @@ import {
   type ProcessService,
   type ProcessServiceBounds,
 } from "../../updater/services/supervisor/process_service.ts";
-import type { ServiceProgram } from "./service_program.ts";
+import type { ServiceProgram } from "../fakes/service_program.ts";
 import type { ServiceSubject } from "./service_subject.ts";
 
 const PROGRAM = fileURLToPath(new URL("./service_program_main.ts", import.meta.url));

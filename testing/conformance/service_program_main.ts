@@ -7,7 +7,7 @@
 import { spawn } from "node:child_process";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { encodeNotification, openDatagram } from "../../lib/systemd/notification.ts";
-import { type ServiceProgram, serviceProgram } from "./service_program.ts";
+import { type ServiceProgram, serviceProgram } from "../fakes/service_program.ts";
 
 const STUBBORN = "trap '' TERM INT HUP; while :; do sleep 600; done";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import type { ServiceManager } from "../../updater/agent_upgrade/ports.ts";
-import type { ServiceProgram } from "./service_program.ts";
+import type { ServiceProgram } from "../fakes/service_program.ts";
 
 /** A service manager with its one service, not running. */
 export interface ServiceSubject extends AsyncDisposable {

@@ -15,7 +15,7 @@ import { untilReported } from "../../testing/agent/reported_deployments.ts";
 import { type AgentBuild, buildAgent } from "../../testing/builds/agent_builds.ts";
 import { Fleet, type FleetOptions } from "../../testing/fleet/fleet.ts";
 import type { DeviceSetup } from "../../testing/fleet/fleet_device.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 

@@ -6,7 +6,7 @@ import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { republishes } from "../../lib/bus/republish.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { ScriptedSystem } from "../../testing/scripted/scripted_system.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { type EarlierRelease, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";

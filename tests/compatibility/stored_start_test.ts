@@ -13,7 +13,7 @@ import { buildAgent } from "../../testing/builds/agent_builds.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../testing/fleet/fleet_device.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import {
   bootAgain,
   liveOnMachine,

@@ -6,7 +6,7 @@
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertNotEquals } from "@std/assert";
 import type { StartOutcome } from "../../updater/agent_upgrade/ports.ts";
-import type { ServiceProgram } from "../../testing/conformance/service_program.ts";
+import type { ServiceProgram } from "../../testing/fakes/service_program.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import {
   CALM,

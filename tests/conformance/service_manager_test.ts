@@ -1,5 +1,5 @@
 import { createProcessSubject } from "../../testing/conformance/process_service_subject.ts";
-import type { ServiceProgram } from "../../testing/conformance/service_program.ts";
+import type { ServiceProgram } from "../../testing/fakes/service_program.ts";
 import type { SubjectFactory } from "../../testing/conformance/service_subject.ts";
 import { FakeServiceManager } from "../../testing/fakes/fake_service_manager.ts";
 import { testServiceManager } from "./service_manager.ts";

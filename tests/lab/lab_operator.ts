@@ -4,7 +4,7 @@
  * @module
  */
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";
 

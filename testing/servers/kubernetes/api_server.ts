@@ -8,6 +8,7 @@ import { findProgram } from "../../find_program.ts";
 import { freePort } from "../../free_port.ts";
 import { waitUntil } from "../../wait_until.ts";
 import { createTestAuthority, type ServerCertificate } from "../https/test_authority.ts";
+import { tryProgram } from "../../run_program.ts";
 
 const SEARCH_PATH = `${import.meta.dirname}/../../../.tools/bin:${Deno.env.get("PATH") ?? ""}`;
 const START_TIMEOUT_MS = 180_000;
@@ -159,17 +160,12 @@ export class ApiServer {
   /** Runs another program as {@link kubectl} does. */
   async run(name: string, args: readonly string[], { env, stdin = "" }: KubectlOptions = {}): Promise<KubectlResult> {
     const { directory, kubeconfig } = this;
-    const child = new Deno.Command(findProgram(name, SEARCH_PATH) ?? name, {
-      args: [...args],
+    const { code, out, err } = await tryProgram(findProgram(name, SEARCH_PATH) ?? name, args, {
       clearEnv: true,
-      env: { GOGC: "400", PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
-      stdin: "piped",
-      stdout: "piped",
-      stderr: "piped",
-    }).spawn();
-    const input = new Blob([stdin]).stream().pipeTo(child.stdin).catch(() => {});
-    const [{ code, stderr, stdout }] = await Promise.all([child.output(), input]);
-    return { code, stdout: new TextDecoder().decode(stdout), stderr: new TextDecoder().decode(stderr) };
+      env: { PATH: SEARCH_PATH, HOME: directory, TMPDIR: directory, KUBECONFIG: kubeconfig, ...env },
+      stdin,
+    });
+    return { code, stdout: out, stderr: err };
   }
 
   /** Creates a namespace and returns its name. */

@@ -124,7 +124,7 @@ browserTest("a team's dashboard", async (page, t) => {
     await sees(page, "#outage", "lost contact with the fleet at").finally(() => plane.server.resume());
     await plane.server.restart();
     await sees(page, "header", "Live at");
-    assertEquals((await dashboard.child.stop()).code, 0);
+    assertEquals(await dashboard.child.stop(), 0);
     await sees(page, "#offline", "Out of date since");
     assert(await page.getByText("Live at").isHidden());
   });

@@ -12,7 +12,7 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import config from "../../../deno.json" with { type: "json" };
 import { startChild } from "../../../testing/child_process.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
-import { FleetOperator } from "../../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../../testing/fleetctl/fleetctl_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Workspace } from "./workspace.ts";

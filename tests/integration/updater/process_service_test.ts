@@ -14,7 +14,7 @@ import {
   type OpenServiceOptions,
   type ProcessRoot,
 } from "../../../testing/conformance/process_service_subject.ts";
-import type { ServiceProgram } from "../../../testing/conformance/service_program.ts";
+import type { ServiceProgram } from "../../../testing/fakes/service_program.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 const READY: ServiceProgram = { does: "ready" };

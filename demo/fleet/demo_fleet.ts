@@ -14,7 +14,7 @@ import { openStore } from "../../fleet/access/open_store.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import type { AgentBuild } from "../../testing/builds/agent_builds.ts";
 import { FAST_UPDATER, Fleet } from "../../testing/fleet/fleet.ts";
-import { FleetOperator } from "../../testing/fleet/fleet_operator.ts";
+import { FleetOperator } from "../../testing/operator/fleet_operator.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { ApiServer } from "../../testing/servers/kubernetes/api_server.ts";
 import {
@@ -34,7 +34,7 @@ export const GROUP = "demo";
 /** A candidate that never says READY is given up after this, in ms; the product waits four minutes. */
 export const START_TIMEOUT_MS = 10_000;
 
-/** A release whose artifact stands on the artifact host and whose document stands in {@link DemoWorld.manifests}. */
+/** A release whose artifact stands on the artifact host and whose document stands in {@link DemoFleet.manifests}. */
 export interface PublishedRelease {
   readonly file: string;
   readonly text: string;
@@ -69,7 +69,7 @@ async function startCluster(directory: string, undo: AsyncDisposableStack): Prom
 }
 
 /** A running fleet. */
-export class DemoWorld {
+export class DemoFleet {
   readonly fleet: Fleet;
   readonly operator: FleetOperator;
   readonly fleetctl: FleetctlProgram;
@@ -110,7 +110,7 @@ export class DemoWorld {
     signal: AbortSignal,
     onStep: (what: string) => void,
     { auth: withAuth, kubernetes }: Readonly<Record<"auth" | "kubernetes", boolean>>,
-  ): Promise<DemoWorld> {
+  ): Promise<DemoFleet> {
     onStep("building the four programs");
     await Promise.all(Object.values(PROGRAMS).map(({ name, entryPoint }) => bundleProgram({ name, entryPoint })));
     signal.throwIfAborted();
@@ -137,7 +137,7 @@ export class DemoWorld {
     operator.start();
     const fleetctl = await FleetctlProgram.create({ ...login, ...auth?.adminLogin, kubeconfig: cluster?.kubeconfig });
     const store = await openStore({ bus: fleet.bus, cluster: cluster?.access });
-    const world = new DemoWorld(fleet, operator, fleetctl, store, auth, cluster);
+    const world = new DemoFleet(fleet, operator, fleetctl, store, auth, cluster);
     await Deno.mkdir(world.manifests);
     await Deno.writeTextFile(`${world.manifests}/devices.yaml`, devicesManifest(DEVICE_IDS, GROUP));
     signal.throwIfAborted();
