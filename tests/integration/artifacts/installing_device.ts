@@ -13,6 +13,7 @@ import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import { prepareCandidate } from "../../../updater/agent_upgrade/candidate.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
+import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
 
 /** Waits that do not keep a test waiting. */
@@ -32,7 +33,10 @@ export async function withArtifactWorld(test: (world: ArtifactWorld) => Promise<
     const authority = await createTestAuthority();
     const caFile = `${directory}/ca.pem`;
     await Deno.writeTextFile(caFile, authority.caCert);
-    await test({ directory, authority, caFile });
+    // Each connection reads the system's store, and the machine's own has hundreds of certificates.
+    const systemFile = `${directory}/system-store.pem`;
+    await Deno.writeTextFile(systemFile, (await createTestAuthority("An unrelated authority")).caCert);
+    await withSystemAuthorities(systemFile, () => test({ directory, authority, caFile }));
   } finally {
     await Deno.remove(directory, { recursive: true });
   }
