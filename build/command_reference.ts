@@ -36,8 +36,17 @@ const optionsOf = (command: Command) => command.options.filter(({ hidden }) => !
 /** Markdown would take a placeholder in angle brackets for a tag. */
 const prose = (text: string) => text.replaceAll(/\s+/g, " ").replaceAll(/[<*]/g, "\\$&");
 
+const upperCased = (placeholder: string) => placeholder.replaceAll(/[<>]/g, "").toUpperCase();
+
+/** Its choices vary by command, so the usage line lists them. */
+const isOutput = ({ long }: Option) => long === "--output";
+
+function optionTerm({ short, long, argChoices }: Option): string {
+  return `[${short ?? long}${argChoices ? ` ${argChoices.join("|")}` : ""}]`;
+}
+
 function optionItem(option: Option): string {
-  const flags = option.flags.replace(/<(.*)>/, (_, name) => name.toUpperCase());
+  const flags = option.flags.replace(/<.*>/, upperCased);
   return `* \`${flags}\`: ${prose(help.optionDescription(option).replaceAll('"', ""))}`;
 }
 
@@ -46,17 +55,20 @@ function argumentTerm(argument: Argument): string {
   return argument.required ? term : `[${term}]`;
 }
 
+/** A command whose arguments Commander cannot express has a usage of its own, which the help prefers too. */
+function argumentTerms(command: Command): string[] {
+  const usage = command.usage().replace("[options] ", "");
+  if (/[A-Z]{2}/.test(usage)) return [usage.replaceAll(/<\w+>|\[\w+\.{3}\]/g, upperCased)];
+  return command.registeredArguments.map(argumentTerm);
+}
+
 function section(command: Command, shared: ReadonlySet<string>): string {
   const path = pathOf(command).join(" ");
-  const isShared = (option: Option) => shared.has(optionItem(option));
-  const usage = [
-    `fleetctl ${path}`,
-    ...command.registeredArguments.map(argumentTerm),
-    ...optionsOf(command).filter(isShared).map(({ short, long }) => `[${short ?? long}]`),
-  ].join(" ");
-  const items = optionsOf(command).filter((option) => !isShared(option)).map(optionItem);
+  const isInUsage = (option: Option) => isOutput(option) || shared.has(optionItem(option));
+  const usage = [`fleetctl ${path}`, ...argumentTerms(command), ...optionsOf(command).filter(isInUsage).map(optionTerm)];
+  const items = optionsOf(command).filter((option) => !isInUsage(option)).map(optionItem);
   const description = prose(command.description()).replace(/\.?$/, ".");
-  return [`## ${path}`, `\`${usage}\`: ${description}`, items.join("\n")].join("\n\n").trimEnd();
+  return [`## ${path}`, `\`${usage.join(" ")}\`: ${description}`, items.join("\n")].join("\n\n").trimEnd();
 }
 
 /** The content of {@link COMMAND_REFERENCE}. */
@@ -65,14 +77,14 @@ export function commandReference(): string {
   // No command runs, and building the tree reads only the version.
   addCommands(root, new CommandRunner({ version: "0.0.0" } as FleetctlWorld, () => ({ servers: [] })));
   const commands = leaves(root);
-  const uses = Map.groupBy(commands.flatMap(optionsOf), optionItem);
+  const uses = Map.groupBy(commands.flatMap(optionsOf).filter((option) => !isOutput(option)), optionItem);
   const shared = new Set(uses.entries().filter(([, { length }]) => length >= SHARED_BY_MIN).map(([item]) => item));
   return [
     INTRODUCTION,
     "Every command takes these options:",
     optionsOf(root).map(optionItem).join("\n"),
     "A command takes these where its usage line names them:",
-    [...shared].sort().join("\n"),
+    [...shared, "* `-o, --output FORMAT`: output format (default: table)"].sort().join("\n"),
     ...commands.map((command) => section(command, shared)),
   ].join("\n\n") + "\n";
 }

@@ -71,6 +71,7 @@ Deno.test("the guide to system upgrades says what to do about every reason of a 
   const named = (text: string) => new Set(all(text, /`([A-Z][A-Za-z]+)`/g));
   const runs = named(onRuns);
   const well = new Set(["CanariesReleased", "AllReleased", "AllSucceeded"]);
+  for (const reason of well) assert(page.includes(`\`${reason}\``), reason);
   assertEquals(TASK_RUN_REASONS.filter((reason) => !well.has(reason) && !runs.has(reason)), []);
   const upgrades = named(onUpgrades);
   // What went well, and what a person has asked for.

@@ -43,7 +43,6 @@ import {
   systemUpgradeStatus,
 } from "../../contracts/system_upgrade.ts";
 import {
-  TASK_RUN_REASONS,
   taskHistoryRecord,
   taskLeftOut,
   taskPlanChunk,
@@ -130,6 +129,7 @@ type Members = Map<string, boolean>;
 /** Tables that complete a document's own, each with the path of its members. */
 function furtherTables(name: string): [marker: string, prefix: string][] {
   if (name === "podmanV0") return [["<!-- members: containers[]. -->", "containers[]."]];
+  if (name.endsWith("UpgradeStatus")) return [["<!-- fields: status -->", ""]];
   const targetsDevices = ["agentReleaseSpec", "fleetDeploymentSpec", "taskRunSpec"].includes(name);
   return targetsDevices ? [["<!-- fields: placement -->", ""]] : [];
 }
@@ -186,7 +186,6 @@ Deno.test("docs/reference/wire/ explains every code, phase and step", () => {
   assertEquals(firstColumn("<!-- table: phases -->"), [...UPGRADE_PHASES]);
   assertEquals(firstColumn("<!-- table: system phases -->"), [...SYSTEM_UPGRADE_PHASES]);
   assertEquals(firstColumn("<!-- table: system reasons -->"), [...SYSTEM_UPGRADE_REASONS]);
-  assertEquals(firstColumn("<!-- table: run reasons -->"), [...TASK_RUN_REASONS]);
   const steps = /Steps, in order: ([\s\S]*?)\. The step also/.exec(page)?.[1];
   assertEquals(codesIn(steps), [...READINESS_STEPS]);
   assertEquals(firstColumn("<!-- table: deployment phases -->"), [...DEPLOYMENT_PHASES]);
