@@ -65,7 +65,11 @@ function argumentTerms(command: Command): string[] {
 function section(command: Command, shared: ReadonlySet<string>): string {
   const path = pathOf(command).join(" ");
   const isInUsage = (option: Option) => isOutput(option) || shared.has(optionItem(option));
-  const usage = [`fleetctl ${path}`, ...argumentTerms(command), ...optionsOf(command).filter(isInUsage).map(optionTerm)];
+  const usage = [
+    `fleetctl ${path}`,
+    ...argumentTerms(command),
+    ...optionsOf(command).filter(isInUsage).map(optionTerm),
+  ];
   const items = optionsOf(command).filter((option) => !isInUsage(option)).map(optionItem);
   const description = prose(command.description()).replace(/\.?$/, ".");
   return [`## ${path}`, `\`${usage.join(" ")}\`: ${description}`, items.join("\n")].join("\n\n").trimEnd();

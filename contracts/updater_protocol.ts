@@ -1,7 +1,7 @@
 /**
  * The protocol of the updater's Unix socket. Each connection carries one request: the client writes a JSON document and
- * shuts down its sending side; the server replies with a JSON document and closes. `docs/reference/wire/README.md` describes it for
- * other languages.
+ * shuts down its sending side; the server replies with a JSON document and closes.
+ * `docs/reference/wire/updater-socket.md` describes it for other languages.
  *
  * @module
  */
