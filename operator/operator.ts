@@ -21,13 +21,12 @@ import { Deployments } from "./deployments/deployments.ts";
 import { Devices } from "./devices/devices.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
-import { ReleaseHistory } from "./releases/history.ts";
 import { Releases } from "./releases/releases.ts";
+import { recorder } from "./rollout/history.ts";
 import { BrokerTime, ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
 import { bindOnce } from "./runtime/recent_reads.ts";
 import { PACING, type Reconcile, RECONCILE_CONCURRENCY, WorkQueue } from "./runtime/work_queue.ts";
-import { recordTicks } from "./schedules/history.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
 
@@ -86,7 +85,7 @@ export class Operator {
     };
     this.#unreadable = new UnreadableResources(context);
     // Their sources are first listed in this order.
-    const releases = new Releases(context, () => this.#devices, new ReleaseHistory(context));
+    const releases = new Releases(context, () => this.#devices);
     const onPlacement = (id: string) => {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
@@ -98,8 +97,7 @@ export class Operator {
     this.#devices = new Devices({ ...context, bounds, releases, onPlacement, isLost });
     this.#deployments = new Deployments(context, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
-    this.#schedules = new Schedules(context);
-    recordTicks(context);
+    this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#keeper = new ConnectionKeeper({

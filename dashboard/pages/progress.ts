@@ -12,14 +12,14 @@ import {
   deploymentDeviceColumns,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
+import { deploymentState } from "../../fleet/deployments/kind.ts";
+import { livenessColumns } from "../../fleet/devices/kind.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
-import { releaseOutcome, rolloutOf } from "../../fleet/rollout/history.ts";
-import { livenessColumns } from "../../fleet/devices/kind.ts";
-import { deploymentState } from "../../fleet/deployments/kind.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
-import { TARGET_STATES, targetState } from "../../fleet/releases/release_counts.ts";
+import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
+import { rolloutOf } from "../../fleet/rollout/history.ts";
 import { releaseActivity, runActivity } from "../../fleet/status/report.ts";
 import {
   isInPhase,
@@ -70,7 +70,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
       inPhase: (phase) =>
         devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
       failure: ({ device: { status } }) => {
-        const ended = status && releaseOutcome(status, targetState(status) ?? "pending");
+        const ended = status && releaseOutcome(status);
         return ended?.kind === "failed" && ended.reason;
       },
       columns: releaseDeviceColumns(name),
@@ -144,7 +144,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
     visit.nowMs,
   );
   const startMs = generation === 1 ? Date.parse(creationTimestamp) : sentMs;
-  const progress = tally.outcomes.progress(startMs);
+  const progress = tally.progress(startMs);
   const succeeded = inPhase("ready").length;
   return [
     outcome(visit, {
@@ -156,7 +156,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
       startedAt: new Date(startMs).toISOString(),
       endedAt: succeeded === targets.length ? progress.at(-1)?.at : undefined,
       progress,
-      reasons: tally.outcomes.reasons(),
+      reasons: tally.reasons(),
       commonTrait: tally.commonTrait(),
     }),
     await deviceList(visit, {

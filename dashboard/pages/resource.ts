@@ -11,11 +11,12 @@ import { duration } from "../../fleet/display/format.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type Description, phaseTone, placementFields } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { explainChanges } from "../../fleet/releases/history.ts";
-import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";
+import { changesSection, explainChanges } from "../../fleet/releases/history.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
-import { tickOutcomes } from "../../fleet/schedules/history.ts";
+import { rolloutsSection } from "../../fleet/rollout/history.ts";
+import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/history.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
+import type { Visit } from "../model/visit.ts";
 import { advicePanel, cell, description, paged, table } from "../parts/blocks.ts";
 import { controls, findingCard } from "../parts/findings.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
@@ -33,7 +34,6 @@ import {
   resourcePath,
   time,
 } from "../parts/markup.ts";
-import type { Visit } from "../model/visit.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 
 /** Ended runs per page. */

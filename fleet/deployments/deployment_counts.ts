@@ -1,6 +1,5 @@
 /**
- * Counts each deployment's targets by state. Counts are incremental, so a document's change costs the same in any
- * fleet.
+ * Counts each deployment's targets by state.
  *
  * A device is a target while it has an entry in `desired-state`, and is counted under that entry's generation. A
  * changed spec therefore needs no recount: all targets on another generation are pending.
@@ -8,7 +7,8 @@
  * @module
  */
 import type { DeploymentPhase } from "../../contracts/fleet_deployment.ts";
-import { type LatestError, LatestErrors } from "../latest_errors.ts";
+import { type LatestError, type Outcome, Tallies } from "../rollout/tally.ts";
+import { addCount } from "../rollout/timeline.ts";
 
 /** States of a target; each target is in exactly one. */
 export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
@@ -44,6 +44,7 @@ export function deploymentTargetState(
 
 /** A device's report on a deployment. */
 export interface ReportedState extends ReportFacts {
+  readonly reason?: string;
   readonly error?: string;
   /** When the broker received it. */
   readonly receivedAtMs: number;
@@ -59,57 +60,41 @@ export interface Contribution {
 /** Counts of one deployment. */
 export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> & { readonly targets: number };
 
-interface Tally {
-  targets: number;
-  ready: number;
-  failed: number;
-  readonly errors: LatestErrors;
-}
-
 /** Counts of every deployment. */
 export class DeploymentCounts {
-  /** By deployment UID, then by the generation of the entries. */
-  readonly #tallies = new Map<string, Map<number, Tally>>();
+  /** By the deployment's UID and the generation of the entries. */
+  readonly #tallies = new Tallies();
+  /** By UID. */
+  readonly #targets = new Map<string, number>();
 
   /** Replaces a device's contribution; undefined means none. @returns whether any count may have changed */
   move(uid: string, deviceId: string, before: Contribution | undefined, after: Contribution | undefined): boolean {
-    if (sameContribution(before, after)) return false;
-    if (before !== undefined) this.#count(uid, deviceId, before, -1);
-    if (after !== undefined) this.#count(uid, deviceId, after, 1);
-    return true;
+    addCount(this.#targets, uid, Number(after !== undefined) - Number(before !== undefined));
+    const standing = (each: Contribution) => ({ outcome: deploymentOutcome(each) });
+    if (before) this.#tallies.move(`${uid} ${before.generation}`, deviceId, standing(before), undefined);
+    if (after) this.#tallies.move(`${uid} ${after.generation}`, deviceId, undefined, standing(after));
+    return !sameContribution(before, after);
   }
 
   /** @param generation The generation that the targets should run */
   countsOf(uid: string, generation: number): DeploymentFigures {
-    const tallies = this.#tallies.get(uid);
-    let targets = 0;
-    for (const tally of tallies?.values() ?? []) targets += tally.targets;
-    const { ready, failed } = tallies?.get(generation) ?? { ready: 0, failed: 0 };
-    return { targets, ready, failed, pending: targets - ready - failed };
+    const targets = this.#targets.get(uid) ?? 0;
+    const { failed, succeeded } = this.#tallies.of(`${uid} ${generation}`);
+    return { targets, ready: succeeded.size, failed: failed.size, pending: targets - succeeded.size - failed.size };
   }
 
   /** The latest error among the targets that failed a generation. */
   latestErrorOf(uid: string, generation: number): LatestError | null {
-    return this.#tallies.get(uid)?.get(generation)?.errors.latest ?? null;
+    return this.#tallies.of(`${uid} ${generation}`).latestError;
   }
+}
 
-  #count(uid: string, deviceId: string, { generation, report }: Contribution, by: 1 | -1): void {
-    let tallies = this.#tallies.get(uid);
-    if (tallies === undefined) this.#tallies.set(uid, tallies = new Map());
-    let tally = tallies.get(generation);
-    if (tally === undefined) {
-      tally = { targets: 0, ready: 0, failed: 0, errors: new LatestErrors() };
-      tallies.set(generation, tally);
-    }
-    tally.targets += by;
-    const state = deploymentTargetState(generation, generation, report);
-    if (state !== "pending") tally[state] += by;
-    const hasFailed = by > 0 && state === "failed" && report !== null;
-    const error = hasFailed ? report.error : undefined;
-    tally.errors.set(deviceId, error, error === undefined ? "" : new Date(report?.receivedAtMs ?? 0).toISOString());
-    if (tally.targets === 0) tallies.delete(generation);
-    if (tallies.size === 0) this.#tallies.delete(uid);
-  }
+/** How the generation in a device's entry went there; undefined while it is pending. */
+export function deploymentOutcome({ generation, report }: Contribution): Outcome | undefined {
+  const state = deploymentTargetState(generation, generation, report);
+  if (report === null || state === "pending") return undefined;
+  const { error, reason, receivedAtMs: atMs } = report;
+  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error };
 }
 
 function sameContribution(a: Contribution | undefined, b: Contribution | undefined): boolean {

@@ -34,7 +34,7 @@ Deno.test("the latest error is of the newest generation, and by id between equal
   counts.move("u", "d1", undefined, failed("first", 1_000));
   counts.move("u", "d3", undefined, failed("same time", 2_000));
   counts.move("u", "d2", undefined, failed("same time too", 2_000));
-  assertEquals(counts.latestErrorOf("u", 1), { deviceId: "d3", error: "same time", at: "1970-01-01T00:00:02.000Z" });
+  assertEquals(counts.latestErrorOf("u", 1), { deviceId: "d3", error: "same time", atMs: 2_000 });
   counts.move("u", "d3", failed("same time", 2_000), { generation: 1, report: report() });
   assertEquals(counts.latestErrorOf("u", 1)?.deviceId, "d2");
   assertEquals(counts.latestErrorOf("u", 2), null);

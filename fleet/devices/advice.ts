@@ -164,7 +164,8 @@ function failedUpgrade(status: DeviceStatus): Advice | undefined {
   const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
   if (earlier !== undefined || upgrade?.phase !== "failed") {
     const how = joined([earlier?.reason, earlier?.releaseName && `as ${earlier.releaseName}`]);
-    const failure = withDetail(`Release ${desiredRelease} failed here earlier`, how);
+    const what = desiredReason === "RolledBack" ? "was rolled back" : "failed";
+    const failure = withDetail(`Release ${desiredRelease} ${what} here earlier`, how);
     return advise(desiredReason, withCause(`${failure} and is not retried automatically`, earlier?.error), [
       `fix the cause, then retry: ${shell`fleetctl release retry ${desiredRelease}`}`,
     ]);

@@ -112,6 +112,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     intent: facts.intent,
     upgrade,
     notRetried: failures.notRetried,
+    past: [...previous?.earlierFailures ?? [], ...previous?.upgrade ? [previous.upgrade] : []],
     quarantined,
     hasSharedId: sharedIdSince !== undefined,
     leftAlone: whyLeftAlone(holdable, nowMs),

@@ -122,9 +122,10 @@ export function withEarlierFailures(
     targetVersion: release.spec.version,
     artifactSha256: matchArtifact(release.spec.artifacts, status.arch ?? "", status.form ?? "")?.sha256,
   };
+  const hasFailed = status.desiredReason === "Failed" || status.desiredReason === "RolledBack";
   const earlierFailures = kept.map(({ blocking, ...failure }) => {
     const isWanted = wanted === undefined ? blocking : isSameBinary(failure, wanted);
-    return isWanted && status.desiredReason === "Failed" ? { ...failure, blocking: true } : failure;
+    return isWanted && hasFailed ? { ...failure, blocking: true } : failure;
   });
   return { ...status, earlierFailures };
 }

@@ -22,6 +22,8 @@ import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrad
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
 import { NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
+import type { ClosedGate } from "../rollout/rollout.ts";
 
 /**
  * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
@@ -180,6 +182,8 @@ export interface UpgradeFacts {
   readonly receivedAtMs: number;
 }
 
+type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason">;
+
 /** The inputs of a decision. Times are the broker's. */
 export interface AttemptFacts {
   readonly deviceId: string;
@@ -189,6 +193,8 @@ export interface AttemptFacts {
   readonly upgrade: UpgradeFacts | null;
   /** Identities that have failed on this device. */
   readonly notRetried: readonly string[];
+  /** The attempts that the device's status remembers, newest last. Their reports may be gone. */
+  readonly past?: readonly PastAttempt[];
   readonly quarantined: boolean;
   readonly hasSharedId: boolean;
   readonly leftAlone?: "OnHold" | "Retired" | undefined;
@@ -217,9 +223,6 @@ export interface AttemptDecision {
   /** When to decide again without an event, in the broker's time. */
   readonly recheckAtMs: number | null;
 }
-
-/** Why a rollout keeps a device from getting its attempt. */
-export type ClosedGate = Extract<DesiredReason, "WaitingForCanaries" | "ReleaseHeld" | "Queued">;
 
 /** Holds back a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
 export function holdBack(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
@@ -285,8 +288,24 @@ function carries(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact,
 }
 
 /** Whether a status refers to the target's version and bytes, whatever their URL. */
-function isOfSameBytes(upgrade: UpgradeFacts, { spec, artifact }: Target): boolean {
+function isOfSameBytes(upgrade: PastAttempt, { spec, artifact }: Target): boolean {
   return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
+}
+
+/** The failures that occur only once the updater has begun to switch agents. */
+const SWITCH_FAILURES: ReadonlySet<string | undefined> = new Set<UpgradeReason>([
+  "StopTimedOut",
+  "SwitchFailed",
+  "RepairRequested",
+  "ExitedBeforeReady",
+  "KilledBeforeReady",
+  "NeverReady",
+  "WatchdogExpired",
+]);
+
+/** Once a report is overwritten or lost, only its reason is left to tell a rollback from a failure before the switch. */
+function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
+  return SWITCH_FAILURES.has(past?.findLast((attempt) => isOfSameBytes(attempt, target))?.reason);
 }
 
 function isCarried({ intent }: AttemptFacts, target: Target): boolean {
@@ -347,7 +366,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   if (hasFailed && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
     return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
   }
-  if (isKnown) return noWrite("Failed");
+  if (isKnown) return noWrite(wasRolledBack(facts, target) ? "RolledBack" : "Failed");
   if (facts.notRetried.length >= NOT_RETRIED_MAX) return noWrite("TooManyFailures");
   if (info.updater === undefined) return noWrite("UpdaterUnavailable");
   const needed = artifact.url.startsWith("oci:") ? CAPABILITY_OCI : CAPABILITY_HTTPS;

@@ -358,3 +358,12 @@ Deno.test("a decision to write is reached once: with its own attempt in place, n
     assertEquals(decideAttempt(facts(status)).write, null, phase);
   }
 });
+
+Deno.test("a rollback is still called one after its report is gone", () => {
+  const reasonAfter = (reason: string, targetVersion = "1.1.0") => {
+    const past = [{ targetVersion, artifactSha256: ARTIFACT.sha256, reason }];
+    return decideAttempt(facts({ notRetried: [CANDIDATE], past })).reason;
+  };
+  assertEquals([reasonAfter("NeverReady"), reasonAfter("ExitedBeforeReady")], ["RolledBack", "RolledBack"]);
+  assertEquals([reasonAfter("SelfTestFailed"), reasonAfter("NeverReady", "1.2.0")], ["Failed", "Failed"]);
+});

@@ -1,19 +1,61 @@
 /**
- * Who changed a release, when, and from what.
+ * The history of a release: who changed it, when and from what, and which results belong to its present rollout.
  *
  * A client records its own changes, because only it knows the author. The operator adds those that nobody has recorded,
  * such as changes made with kubectl.
  *
  * @module
  */
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { type Block, section } from "../display/blocks.ts";
+import { instantWithAge, withDetail } from "../display/format.ts";
+import type { RolloutSnapshot } from "../rollout/history.ts";
+import { Tally } from "../rollout/tally.ts";
+import { type ReleaseTarget, releaseTarget } from "./attempt.ts";
+import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { type ChangeAuthor, HISTORY_SCHEMA, type ReleaseChangeRecord } from "../../contracts/history.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { type FieldChange, fieldChanges } from "../display/field_changes.ts";
+import { type FieldChange, fieldChanges, fieldChangeText } from "../display/field_changes.ts";
 import type { FleetAccess } from "../fleet_access.ts";
 import type { ResourceStore, StoreDelete, StoreWrite } from "../resource_store.ts";
+
+/** Counts these releases in one walk over the fleet. One without targets gets no snapshot. */
+export function releaseSnapshots(
+  releases: readonly AgentRelease[],
+  devices: Iterable<Device>,
+  nowMs: number,
+): RolloutSnapshot[] {
+  const snapshots = releases.map((resource) => ({ resource, tally: new Tally<ReleaseCount>(), startMs: nowMs }));
+  const byName = new Map(snapshots.map((snapshot) => [snapshot.resource.metadata.name, snapshot]));
+  for (const device of devices) {
+    const { metadata: { name: id }, status } = device;
+    const snapshot = byName.get(status?.desiredRelease ?? "");
+    if (snapshot === undefined || status === undefined) continue;
+    const { resource, tally } = snapshot;
+    const target = releaseTarget(resource, status.arch ?? "", status.form ?? "");
+    if (target !== undefined && status.upgrade?.releaseIdentity === target.identity) {
+      snapshot.startMs = Math.min(snapshot.startMs, Date.parse(status.upgrade.updatedAt));
+    }
+    const standing = isOfEarlierSpec(status, resource, target)
+      ? undefined
+      : releaseStanding(device, resource.metadata.name);
+    tally.add(id, { counts: standing?.counts ?? { targets: 1 }, outcome: standing?.outcome });
+  }
+  return snapshots.filter(({ tally }) => tally.size > 0);
+}
+
+/** Just after a release is edited, its devices still show how the previous version or revision went. */
+function isOfEarlierSpec(status: DeviceStatus, { spec }: AgentRelease, target: ReleaseTarget | undefined): boolean {
+  const { agentVersion, desiredReason, failedIdentities, notRetried = [], upgrade } = status;
+  if (targetState(status) === "current") return agentVersion !== spec.version;
+  if (desiredReason !== "Failed" && desiredReason !== "RolledBack") return false;
+  const isByHand = upgrade !== undefined && upgrade.releaseIdentity === undefined;
+  const isTarget = (known: string) => known === target?.identity || known === target?.candidate;
+  return !isByHand && !failedIdentities.some(isTarget) && !notRetried.some(isTarget);
+}
 
 /** The records for going from one state of a name to another: none, one, or a deletion and a creation. */
 export function changeRecords(
@@ -104,4 +146,16 @@ export function explainChanges(records: readonly ReleaseChangeRecord[]): Explain
       return { ...record, action, fields: previous && spec ? fieldChanges(previous, spec, "spec") : [] };
     })
   ).reverse();
+}
+
+export function changesSection(changes: readonly ExplainedChange[], nowMs: number): Block {
+  const lines = changes.flatMap(({ action, at, author, fields, previous, spec = previous }) => {
+    const who = withDetail(author?.name ?? "an unknown author", author?.login && `login ${author.login}`);
+    const details = fields.length > 0 || spec === undefined
+      ? fields.map(fieldChangeText)
+      : [`version ${spec.version}, revision ${spec.revision}, groups ${spec.allowedGroups.join(",")}`];
+    const how = author === undefined ? "" : `: ${author.command}`;
+    return [`${instantWithAge(at, nowMs)} ${action} by ${who}${how}`, ...details.map((line) => `  ${line}`)];
+  });
+  return section("Changes", { lines });
 }

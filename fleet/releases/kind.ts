@@ -29,8 +29,6 @@ import {
 } from "../display/blocks.ts";
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import type { FleetAccess } from "../fleet_access.ts";
-import { rolloutOf } from "../rollout/history.ts";
-import { rolloutsSection } from "./history_sections.ts";
 import {
   ageColumn,
   BREAK_TIE_STEP,
@@ -50,6 +48,7 @@ import {
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
 } from "../kind.ts";
+import { rolloutOf, rolloutsSection } from "../rollout/history.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
   name: resourceName,

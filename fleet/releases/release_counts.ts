@@ -1,12 +1,12 @@
 /**
- * Counts each release's targets by state. Counts are incremental, so a device's change costs the same in any fleet.
+ * Where a device stands with its release. The operator, fleetctl and the dashboard all count by these rules.
  *
  * @module
  */
 import type { AgentReleaseStatus } from "../../contracts/agent_release.ts";
-import type { DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
+import type { Device, DeviceStatus, EarlierFailure } from "../../contracts/device_resource.ts";
 import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
-import { type LatestError, LatestErrors } from "../latest_errors.ts";
+import { type Outcome, type Standing, Tallies, type Tally } from "../rollout/tally.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
 /** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */
@@ -84,170 +84,111 @@ export function needsNewerUpdater(status: TargetFacts): boolean {
   return status.desiredReason === "UpdaterTooOld" && targetState(status) === "ineligible";
 }
 
-/** What a device adds to its release. */
-interface Contribution {
-  readonly release: string | undefined;
-  readonly state: TargetState | undefined;
-  readonly isDue: boolean;
-  readonly awaitsUpdater: boolean;
-  readonly error: string | undefined;
-  readonly at: string;
-  readonly tied: readonly string[];
-  readonly updater: string | undefined;
-  readonly isUpdaterTooOld: boolean;
-  readonly downloadedBytes: number;
-}
-
-interface Tally {
-  readonly counts: Record<TargetState, number>;
-  targets: number;
-  /** Pending targets that are online and not on hold. */
-  due: number;
-  awaitingUpdater: number;
-  /** Devices for which this release is tied. */
-  ties: number;
-  downloadedBytes: number;
-  readonly errors: LatestErrors;
-  /** Targets by updater version. */
-  readonly updaters: Map<string, number>;
-  updaterTooOld: number;
-}
-
-const NOTHING: readonly string[] = [];
 /** The states in which a release has gone wrong on a device. */
 export const FAILING_STATES: ReadonlySet<TargetState> = new Set(["failed", "rolledBack", "quarantined", "lost"]);
 
-/** Counts of every release. */
-export class ReleaseCounts {
-  readonly #contributions = new Map<string, Contribution>();
-  readonly #tallies = new Map<string, Tally>();
+/** How a device's desired release ended there; undefined if it has not. */
+export function releaseOutcome(status: DeviceStatus): Outcome | undefined {
+  const { agentVersion, desiredReason, livenessSince, upgrade } = status;
+  const state = targetState(status);
+  if (state === "current") {
+    const wasUpgraded = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
+    return { kind: "succeeded", atMs: wasUpgraded ? Date.parse(upgrade.updatedAt) : 0 };
+  }
+  if (state === undefined || !FAILING_STATES.has(state)) return undefined;
+  const { error, reason, updatedAt } = failureOf(status) ?? {};
+  if (state === "lost") return { kind: "failed", atMs: Date.parse(livenessSince), reason: "Lost", error };
+  const atMs = updatedAt === undefined ? 0 : Date.parse(updatedAt);
+  return { kind: "failed", atMs, reason: desiredReason === "TooManyFailures" ? desiredReason : reason, error };
+}
 
-  /** Replaces a device's status; undefined removes it. @returns the releases whose counts changed */
-  set(deviceId: string, status: DeviceStatus | undefined): string[] {
-    const before = this.#contributions.get(deviceId);
-    const after = status === undefined ? undefined : contributionOf(status);
-    if (sameContribution(before, after)) return [];
-    const changed = new Set<string>();
-    if (before !== undefined) this.#count(deviceId, before, -1, changed);
-    if (after === undefined) this.#contributions.delete(deviceId);
-    else {
-      this.#contributions.set(deviceId, after);
-      this.#count(deviceId, after, 1, changed);
-    }
-    return [...changed];
+export type ReleaseCount =
+  | TargetState
+  | "targets"
+  /** Pending targets that could start now: they are online and not on hold. */
+  | "due"
+  /** Pending targets that are not online. */
+  | "pendingSilent"
+  /** Targets that are ineligible only until their updater answers, as just after a boot. */
+  | "awaitingUpdater"
+  | "updaterTooOld"
+  | `updater ${string}`
+  /** The total over the targets whose latest attempt was for this release. */
+  | "downloadedBytes"
+  /** Devices for which the release is tied with others. They are not its targets. */
+  | "ties";
+
+/** Where a device stands with a release; undefined if they have nothing to do with each other. */
+export function releaseStanding(device: Device | undefined, release: string): Standing<ReleaseCount> | undefined {
+  if (device?.status === undefined) return undefined;
+  const { spec, status, status: { desiredReason, liveness, updaterVersion, upgrade } } = device;
+  const state = status.desiredRelease === release ? targetState(status) : undefined;
+  if (state === undefined) return status.tiedReleases?.includes(release) ? { counts: { ties: 1 } } : undefined;
+  const counts: Partial<Record<ReleaseCount, number>> = { targets: 1, [state]: 1 };
+  if (updaterVersion !== undefined) counts[`updater ${updaterVersion}`] = 1;
+  if (needsNewerUpdater(status)) counts.updaterTooOld = 1;
+  if (upgrade?.releaseName === release && upgrade.downloadedBytes) {
+    counts.downloadedBytes = Math.min(upgrade.downloadedBytes, DOWNLOAD_COUNTED_MAX_BYTES);
+  }
+  // Its status is about to lose the release. Until then it needs nobody, and nothing waits for it.
+  if (spec.retired !== undefined) return { counts };
+  if (state === "pending" && liveness !== "Online") counts.pendingSilent = 1;
+  else if (state === "pending" && desiredReason !== "OnHold") counts.due = 1;
+  if (state === "ineligible" && desiredReason === "UpdaterUnavailable") counts.awaitingUpdater = 1;
+  return state === "ineligible" ? { counts } : { counts, device, outcome: releaseOutcome(status) };
+}
+
+/** The tally of every release. */
+export class ReleaseCounts {
+  /** By the release that caused each, which may have been deleted since; "" if none did. */
+  readonly quarantines = new Tallies();
+  readonly #tallies = new Tallies<ReleaseCount>();
+  /** Each as it was counted. */
+  readonly #devices = new Map<string, Device>();
+
+  /** Replaces a device; undefined removes it. @returns the releases whose counts changed */
+  set(id: string, after: Device | undefined): string[] {
+    const before = this.#devices.get(id);
+    if (after === undefined) this.#devices.delete(id);
+    else this.#devices.set(id, after);
+    const [was, is] = [quarantineOf(before), quarantineOf(after)];
+    if (was !== undefined) this.quarantines.move(was.cause, id, was, undefined);
+    if (is !== undefined) this.quarantines.move(is.cause, id, undefined, is);
+    const releases = [before, after].flatMap((device) =>
+      device?.status?.desiredRelease ?? device?.status?.tiedReleases ?? []
+    );
+    return [...new Set(releases)].filter((name) =>
+      this.#tallies.move(name, id, releaseStanding(before, name), releaseStanding(after, name))
+    );
+  }
+
+  get devices(): Iterable<Device> {
+    return this.#devices.values();
+  }
+
+  of(release: string): Tally<ReleaseCount> {
+    return this.#tallies.of(release);
   }
 
   countsOf(release: string): TargetCounts {
-    const tally = this.#tallies.get(release);
-    return tally === undefined ? { ...zeroes(), targets: 0 } : { ...tally.counts, targets: tally.targets };
+    const tally = this.of(release);
+    const names = [...TARGET_STATES, "targets"] as const;
+    return Object.fromEntries(names.map((name) => [name, tally.count(name)])) as TargetCounts;
   }
 
   updatersOf(release: string): UpdaterCounts {
-    const { updaters: all = [], updaterTooOld = 0 } = this.#tallies.get(release) ?? {};
-    const updaters = [...all].map(([version, devices]) => ({ version, devices }))
+    const tally = this.of(release);
+    const updaterTooOld = tally.count("updaterTooOld");
+    const updaters = [...tally.counts].filter(([name]) => name.startsWith("updater "))
+      .map(([name, devices]) => ({ version: name.slice("updater ".length), devices }))
       .sort((a, b) => b.devices - a.devices || (a.version < b.version ? -1 : 1))
       .slice(0, UPDATER_VERSIONS_MAX);
     return { ...updaters.length > 0 && { updaters }, ...updaterTooOld > 0 && { updaterTooOld } };
   }
-
-  /** Number of pending targets that are online and not on hold. */
-  dueOf(release: string): number {
-    return this.#tallies.get(release)?.due ?? 0;
-  }
-
-  /** Number of targets that are ineligible only until their updater answers, as just after a boot. */
-  awaitingUpdaterOf(release: string): number {
-    return this.#tallies.get(release)?.awaitingUpdater ?? 0;
-  }
-
-  /** Number of devices for which a release is tied with others. */
-  tiesOf(release: string): number {
-    return this.#tallies.get(release)?.ties ?? 0;
-  }
-
-  /** The total over the targets whose latest attempt was for this release. */
-  downloadedBytesOf(release: string): number {
-    return this.#tallies.get(release)?.downloadedBytes ?? 0;
-  }
-
-  latestErrorOf(release: string): LatestError | null {
-    return this.#tallies.get(release)?.errors.latest ?? null;
-  }
-
-  #count(deviceId: string, contribution: Contribution, by: 1 | -1, changed: Set<string>): void {
-    for (const name of contribution.tied) {
-      this.#tally(name).ties += by;
-      this.#settle(name, changed);
-    }
-    const { release, state, updater } = contribution;
-    if (release === undefined || state === undefined) return;
-    const tally = this.#tally(release);
-    tally.targets += by;
-    tally.downloadedBytes += by * contribution.downloadedBytes;
-    tally.counts[state] += by;
-    if (contribution.isDue) tally.due += by;
-    if (contribution.awaitsUpdater) tally.awaitingUpdater += by;
-    if (contribution.isUpdaterTooOld) tally.updaterTooOld += by;
-    if (updater !== undefined) {
-      tally.updaters.set(updater, (tally.updaters.get(updater) ?? 0) + by);
-      if (tally.updaters.get(updater) === 0) tally.updaters.delete(updater);
-    }
-    tally.errors.set(deviceId, by < 0 ? undefined : contribution.error, contribution.at);
-    this.#settle(release, changed);
-  }
-
-  #tally(release: string): Tally {
-    let tally = this.#tallies.get(release);
-    if (tally === undefined) {
-      tally = {
-        counts: zeroes(),
-        targets: 0,
-        due: 0,
-        awaitingUpdater: 0,
-        ties: 0,
-        downloadedBytes: 0,
-        errors: new LatestErrors(),
-        updaters: new Map(),
-        updaterTooOld: 0,
-      };
-      this.#tallies.set(release, tally);
-    }
-    return tally;
-  }
-
-  #settle(release: string, changed: Set<string>): void {
-    changed.add(release);
-    const tally = this.#tallies.get(release);
-    if (tally !== undefined && tally.targets === 0 && tally.ties === 0) this.#tallies.delete(release);
-  }
 }
 
-function zeroes(): Record<TargetState, number> {
-  return Object.fromEntries(TARGET_STATES.map((state) => [state, 0])) as Record<TargetState, number>;
-}
-
-function contributionOf(status: DeviceStatus): Contribution {
-  const state = targetState(status);
-  const failing = state !== undefined && FAILING_STATES.has(state);
-  const attempt = status.upgrade?.releaseName === status.desiredRelease ? status.upgrade : undefined;
-  return {
-    release: status.desiredRelease,
-    state,
-    isDue: state === "pending" && status.liveness === "Online" && status.desiredReason !== "OnHold",
-    awaitsUpdater: state === "ineligible" && status.desiredReason === "UpdaterUnavailable",
-    error: failing ? failureOf(status)?.error : undefined,
-    at: failing ? failureOf(status)?.updatedAt ?? "" : "",
-    tied: status.tiedReleases ?? NOTHING,
-    updater: status.updaterVersion,
-    isUpdaterTooOld: needsNewerUpdater(status),
-    downloadedBytes: Math.min(attempt?.downloadedBytes ?? 0, DOWNLOAD_COUNTED_MAX_BYTES),
-  };
-}
-
-function sameContribution(a: Contribution | undefined, b: Contribution | undefined): boolean {
-  if (a === undefined || b === undefined) return a === b;
-  return a.release === b.release && a.state === b.state && a.error === b.error && a.at === b.at &&
-    a.updater === b.updater && a.isUpdaterTooOld === b.isUpdaterTooOld &&
-    a.downloadedBytes === b.downloadedBytes && a.isDue === b.isDue && a.awaitsUpdater === b.awaitsUpdater &&
-    a.tied.length === b.tied.length && a.tied.every((name, index) => name === b.tied[index]);
+function quarantineOf(device: Device | undefined): (Standing & { readonly cause: string }) | undefined {
+  const { quarantined, upgrade } = device?.status ?? {};
+  if (!quarantined || upgrade === undefined || device?.spec.retired !== undefined) return undefined;
+  return { cause: upgrade.releaseName ?? "", outcome: { kind: "failed", atMs: Date.parse(upgrade.updatedAt) } };
 }

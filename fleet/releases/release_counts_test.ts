@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { UPDATER_VERSIONS_MAX } from "../../contracts/limits.ts";
+import { deviceWith } from "../../testing/samples/operator_samples.ts";
 import type { DesiredReason } from "./attempt.ts";
 import {
   DOWNLOAD_COUNTED_MAX_BYTES,
@@ -20,6 +21,12 @@ function status(reason: DesiredReason, changes: Partial<DeviceStatus> = {}): Dev
     failedIdentities: [],
     ...changes,
   };
+}
+
+class Counts extends ReleaseCounts {
+  report(name: string, status: DeviceStatus | undefined): string[] {
+    return this.set(name, status && deviceWith(name, status));
+  }
 }
 
 function failing(error: string, updatedAt: string): DeviceStatus {
@@ -48,41 +55,41 @@ Deno.test("a target is in exactly one state", () => {
 });
 
 Deno.test("counts follow each device, and only changes are reported", () => {
-  const counts = new ReleaseCounts();
-  assertEquals(counts.set("d1", status("Pending")), ["r"]);
-  assertEquals(counts.set("d2", status("UpToDate")), ["r"]);
-  assertEquals(counts.set("d1", status("Pending", { livenessSince: AT(9) })), []);
-  assertEquals(counts.set("d1", status("UpToDate", { desiredRelease: "s" })), ["r", "s"]);
+  const counts = new Counts();
+  assertEquals(counts.report("d1", status("Pending")), ["r"]);
+  assertEquals(counts.report("d2", status("UpToDate")), ["r"]);
+  assertEquals(counts.report("d1", status("Pending", { livenessSince: AT(9) })), []);
+  assertEquals(counts.report("d1", status("UpToDate", { desiredRelease: "s" })), ["r", "s"]);
   assertEquals([counts.countsOf("r").targets, counts.countsOf("r").current], [1, 1]);
   assertEquals([counts.countsOf("s").targets, counts.countsOf("s").current], [1, 1]);
-  assertEquals(counts.set("d1", undefined), ["s"]);
-  assertEquals(counts.set("d1", undefined), []);
+  assertEquals(counts.report("d1", undefined), ["s"]);
+  assertEquals(counts.report("d1", undefined), []);
   assertEquals(counts.countsOf("s").targets, 0);
 });
 
 Deno.test("ties are counted for every release that is named", () => {
-  const counts = new ReleaseCounts();
+  const counts = new Counts();
   const { desiredRelease: _release, ...undecided } = status("Conflict", { tiedReleases: ["a", "b"] });
-  assertEquals(counts.set("d1", undecided), ["a", "b"]);
-  assertEquals(counts.set("d2", undecided), ["a", "b"]);
-  assertEquals([counts.tiesOf("a"), counts.tiesOf("b"), counts.countsOf("a").targets], [2, 2, 0]);
-  counts.set("d1", status("UpToDate"));
-  assertEquals(counts.tiesOf("a"), 1);
+  assertEquals(counts.report("d1", undecided), ["a", "b"]);
+  assertEquals(counts.report("d2", undecided), ["a", "b"]);
+  assertEquals([counts.of("a").count("ties"), counts.of("b").count("ties"), counts.countsOf("a").targets], [2, 2, 0]);
+  counts.report("d1", status("UpToDate"));
+  assertEquals(counts.of("a").count("ties"), 1);
 });
 
 Deno.test("the latest error is the newest among those that still have one", () => {
-  const counts = new ReleaseCounts();
-  counts.set("d1", failing("one", AT(1)));
-  counts.set("d3", failing("three", AT(3)));
-  counts.set("d2", failing("two", AT(2)));
-  assertEquals(counts.latestErrorOf("r"), { deviceId: "d3", error: "three", at: AT(3) });
-  counts.set("d3", status("UpToDate"));
-  assertEquals(counts.latestErrorOf("r")?.deviceId, "d2");
-  counts.set("d2", failing("two again", AT(2)));
-  assertEquals(counts.latestErrorOf("r")?.error, "two again");
-  counts.set("d1", undefined);
-  counts.set("d2", undefined);
-  assertEquals(counts.latestErrorOf("r"), null);
+  const counts = new Counts();
+  counts.report("d1", failing("one", AT(1)));
+  counts.report("d3", failing("three", AT(3)));
+  counts.report("d2", failing("two", AT(2)));
+  assertEquals(counts.of("r").latestError, { deviceId: "d3", error: "three", atMs: Date.parse(AT(3)) });
+  counts.report("d3", status("UpToDate"));
+  assertEquals(counts.of("r").latestError?.deviceId, "d2");
+  counts.report("d2", failing("two again", AT(2)));
+  assertEquals(counts.of("r").latestError?.error, "two again");
+  counts.report("d1", undefined);
+  counts.report("d2", undefined);
+  assertEquals(counts.of("r").latestError, null);
 });
 
 Deno.test("the same devices in any order give the same figures", () => {
@@ -93,7 +100,7 @@ Deno.test("the same devices in any order give the same figures", () => {
     return Math.floor(state / 2 ** 32 * below);
   };
   const reasons: DesiredReason[] = ["UpToDate", "Pending", "Upgrading", "Failed", "RolledBack", "NoArtifact"];
-  const counts = new ReleaseCounts();
+  const counts = new Counts();
   const last = new Map<string, DeviceStatus>();
   for (let step = 0; step < 5_000; step++) {
     const id = `d${random(50)}`;
@@ -103,47 +110,49 @@ Deno.test("the same devices in any order give the same figures", () => {
       ? { ...failing(`e${random(5)}`, AT(random(20))), desiredRelease }
       : status(reason, { desiredRelease });
     if (random(10) === 0) {
-      counts.set(id, undefined);
+      counts.report(id, undefined);
       last.delete(id);
     } else {
-      counts.set(id, next);
+      counts.report(id, next);
       last.set(id, next);
     }
-    if (random(7) === 0) counts.latestErrorOf("r0");
+    if (random(7) === 0) void counts.of("r0").latestError;
   }
-  const fresh = new ReleaseCounts();
-  for (const [id, device] of last) fresh.set(id, device);
+  const fresh = new Counts();
+  for (const [id, device] of last) fresh.report(id, device);
   for (const release of ["r0", "r1", "r2"]) {
     assertEquals(counts.countsOf(release), fresh.countsOf(release), `seed ${seed}`);
-    assertEquals(counts.latestErrorOf(release), fresh.latestErrorOf(release), `seed ${seed}`);
+    assertEquals(counts.of(release).latestError, fresh.of(release).latestError, `seed ${seed}`);
+    assertEquals(counts.of(release).reasons(), fresh.of(release).reasons(), `seed ${seed}`);
+    assertEquals(counts.of(release).progress(0), fresh.of(release).progress(0), `seed ${seed}`);
     const sum = TARGET_STATES.reduce((total, name) => total + counts.countsOf(release)[name], 0);
     assertEquals(sum, counts.countsOf(release).targets, `seed ${seed}`);
   }
 });
 
 Deno.test("updater versions are counted, the most common first, up to the limit", () => {
-  const counts = new ReleaseCounts();
-  counts.set("d1", status("UpdaterTooOld", { updaterVersion: "1.0.0" }));
-  for (const id of ["d2", "d3"]) counts.set(id, status("Pending", { updaterVersion: "2.0.0" }));
+  const counts = new Counts();
+  counts.report("d1", status("UpdaterTooOld", { updaterVersion: "1.0.0" }));
+  for (const id of ["d2", "d3"]) counts.report(id, status("Pending", { updaterVersion: "2.0.0" }));
   assertEquals(counts.updatersOf("r"), {
     updaters: [{ version: "2.0.0", devices: 2 }, { version: "1.0.0", devices: 1 }],
     updaterTooOld: 1,
   });
-  counts.set("d1", status("Pending", { updaterVersion: "2.0.0" }));
+  counts.report("d1", status("Pending", { updaterVersion: "2.0.0" }));
   assertEquals(counts.updatersOf("r"), { updaters: [{ version: "2.0.0", devices: 3 }] });
-  assertEquals(counts.set("d1", status("Pending")), ["r"]);
+  assertEquals(counts.report("d1", status("Pending")), ["r"]);
   for (let count = 2; count <= UPDATER_VERSIONS_MAX + 1; count++) {
-    counts.set(`e${count}`, status("Pending", { updaterVersion: `3.0.${count}` }));
+    counts.report(`e${count}`, status("Pending", { updaterVersion: `3.0.${count}` }));
     assertEquals(counts.updatersOf("r").updaters?.length, Math.min(count, UPDATER_VERSIONS_MAX));
   }
 });
 
 Deno.test("downloaded bytes are summed over the latest attempts for the release", () => {
-  const counts = new ReleaseCounts();
+  const counts = new Counts();
   const report = (id: string, releaseName: string, downloadedBytes: number) => {
     const upgrade = { phase: "complete", releaseName, downloadedBytes, startedAt: AT(0), updatedAt: AT(0) } as const;
-    counts.set(id, status("UpToDate", { upgrade }));
-    return counts.downloadedBytesOf("r");
+    counts.report(id, status("UpToDate", { upgrade }));
+    return counts.of("r").count("downloadedBytes");
   };
   assertEquals([report("d1", "r", 5), report("d2", "r", 7), report("d3", "older", 9)], [5, 12, 12]);
   assertEquals(report("d1", "r", Number.MAX_SAFE_INTEGER), DOWNLOAD_COUNTED_MAX_BYTES + 7);
@@ -151,9 +160,9 @@ Deno.test("downloaded bytes are summed over the latest attempts for the release"
 });
 
 Deno.test("a target that waits for its updater is counted apart from those that stay ineligible", () => {
-  const counts = new ReleaseCounts();
-  counts.set("d1", status("UpdaterUnavailable"));
-  assertEquals([counts.countsOf("r").ineligible, counts.awaitingUpdaterOf("r")], [1, 1]);
-  assertEquals(counts.set("d1", status("NoArtifact")), ["r"]);
-  assertEquals([counts.countsOf("r").ineligible, counts.awaitingUpdaterOf("r")], [1, 0]);
+  const counts = new Counts();
+  counts.report("d1", status("UpdaterUnavailable"));
+  assertEquals([counts.countsOf("r").ineligible, counts.of("r").count("awaitingUpdater")], [1, 1]);
+  assertEquals(counts.report("d1", status("NoArtifact")), ["r"]);
+  assertEquals([counts.countsOf("r").ineligible, counts.of("r").count("awaitingUpdater")], [1, 0]);
 });

@@ -1,47 +1,48 @@
 /**
- * Chooses a release's canaries, and judges whether each has passed. Pure; times are the broker's.
+ * Which devices are canaries, which of them a rollout chooses, and whether each has passed. Times are the broker's.
  *
  * @module
  */
-import type { DeviceSpec, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import type { Canary, HoldReason } from "../../contracts/rollout.ts";
-import { joined } from "../display/format.ts";
-import type { DesiredReason } from "../releases/attempt.ts";
-import { failureOf } from "../releases/release_counts.ts";
+import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
 
-/** How long a canary may defer its upgrade before the release is held, in ms. A busy updater is usually free by then. */
+/** How long a canary may defer its attempt before the rollout is held, in ms. A busy updater is usually free by then. */
 export const CANARY_DEFERRAL_MAX_MS = 600_000;
 
-/** A device as a rollout sees it. */
-export interface DeviceView {
-  /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
-  readonly status: DeviceStatus;
+/** A device as a rollout sees it: how far it would be with the change if no gate held it back. */
+export interface Target {
+  /** `due` needs an attempt. `waiting` cannot take one yet, for a reason that will pass, and `incapable` never can. */
+  readonly stage: "waiting" | "due" | "underWay" | "done" | "failed" | "incapable";
+  /** Why it is `failed` or `incapable`. Completes "canary NAME …". */
+  readonly problem?: string;
+  /** Whether it loads the network now, or would as soon as it got its attempt. */
+  readonly slot: "uses" | "wants" | undefined;
+  readonly isOnline: boolean;
+  readonly isOnHold: boolean;
   readonly hasCanaryLabel: boolean;
-  /** Identifies the running agent process, which has been up at least since `sinceMs`. */
+  /** Identifies the process that has to survive the soak, and has been up at least since `sinceMs`. */
   readonly process: { readonly id: number; readonly sinceMs: number } | undefined;
   readonly heartbeatAtMs: number | undefined;
-  /** Why the agent is putting off its attempt, such as a full disk. */
-  readonly deferral: string | undefined;
-  /** Revision of its upgrade status. */
+  /** Why it is putting off its attempt, such as a full disk. */
+  readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
+  /** Revision of its latest report on an attempt. */
   readonly reportRevision: number | undefined;
 }
 
-/** Whether a target can start an upgrade now. A canary that cannot is not chosen, so it blocks nothing. */
-export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReason"> | undefined): boolean {
-  return status?.liveness === "Online" && status.desiredReason !== "OnHold";
+/** Tasks share this rule. */
+export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
+  return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
 }
 
-/** Also true of a device that is up to date, whose reason does not show its hold. */
-function hasHold(status: DeviceStatus | undefined): boolean {
-  return status?.conditions?.some(({ type }) => type === "OnHold") ?? false;
-}
-
-/** @param candidates The targets that have the canary label; undefined for one that cannot be read */
-export function chooseCanaries(candidates: ReadonlyMap<string, DeviceView | undefined>): Canary[] {
-  const ids = [...candidates].filter(([, view]) => isAvailable(view?.status) && !hasHold(view?.status)).map(([id]) =>
-    id
-  );
+/**
+ * A canary that cannot start now is not chosen, so it blocks nothing.
+ *
+ * @param candidates The targets that have the canary label; undefined for one that cannot be read
+ */
+export function chooseCanaries(candidates: ReadonlyMap<string, Target | undefined>): Canary[] {
+  const ids = [...candidates].filter(([, target]) => target?.isOnline && !target.isOnHold).map(([id]) => id);
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
@@ -54,39 +55,30 @@ export interface CanaryVerdict {
 }
 
 /** The verdict on a canary that is no longer a target. */
-export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"]): CanaryVerdict {
+export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"], noun: string): CanaryVerdict {
   const how = retired?.replacedBy === undefined ? "was retired" : `was replaced by ${retired.replacedBy}`;
-  return { canary, state: "CanaryWithdrawn", problem: retired ? how : "is no longer a target of this release" };
+  return { canary, state: "CanaryWithdrawn", problem: retired ? how : `is no longer a target of this ${noun}` };
 }
 
-export function judgeCanary(canary: Canary, view: DeviceView, soakMs: number): CanaryVerdict {
+export function judgeCanary(canary: Canary, target: Target, soakMs: number): CanaryVerdict {
+  const { deferral, heartbeatAtMs = 0, problem = "", process, stage } = target;
   const held = (state: HoldReason, problem: string) => ({ canary, state, problem });
-  const { status, status: { desiredReason, liveness }, process, heartbeatAtMs = 0 } = view;
-  if (desiredReason === "Failed" || desiredReason === "RolledBack" || desiredReason === "Quarantined") {
-    const what = { Failed: "failed", RolledBack: "rolled back", Quarantined: "is quarantined" }[desiredReason];
-    const { error, reason } = failureOf(status) ?? {};
-    return held("CanaryFailed", joined([what, error ?? reason], ": ") ?? what);
-  }
-  // Whoever holds a device may restart it or switch it off. That says nothing about the version, so its soak starts over.
-  if (hasHold(status)) return { canary: { id: canary.id }, state: "CanaryWithdrawn", problem: "is on hold" };
+  if (stage === "failed") return held("CanaryFailed", problem);
+  // Whoever holds a device may restart it or switch it off. That says nothing about the change, so its soak starts over.
+  if (target.isOnHold) return { canary: { id: canary.id }, state: "CanaryWithdrawn", problem: "is on hold" };
   if (canary.soak !== undefined && process !== undefined && process.id !== canary.soak.process) {
     return held("CanaryRestarted", "restarted its agent after the upgrade");
   }
-  if (liveness !== "Online") return held("CanarySilent", "has stopped sending heartbeats");
-  if (desiredReason === "UpToDate" && process !== undefined) {
+  if (!target.isOnline) return held("CanarySilent", "has stopped sending heartbeats");
+  if (stage === "done" && process !== undefined) {
     const { soak = { process: process.id, since: new Date(process.sinceMs).toISOString() } } = canary;
     // Time alone proves nothing: the process must have been heard from after the soak.
     const hasPassed = soakMs === 0 || heartbeatAtMs >= Date.parse(soak.since) + soakMs;
     return { canary: { ...canary, soak }, state: hasPassed ? "passed" : "waiting" };
   }
-  const deferred = status.conditions?.find(({ type }) => type === "UpgradeDeferred");
-  const isDue = desiredReason === "Pending" || desiredReason === "Upgrading";
-  if (isDue && deferred && heartbeatAtMs - Date.parse(deferred.lastTransitionTime) >= CANARY_DEFERRAL_MAX_MS) {
-    return held("CanaryDeferred", `keeps deferring its upgrade: ${deferred.reason}`);
+  const isDue = stage === "due" || stage === "underWay";
+  if (isDue && deferral !== undefined && heartbeatAtMs - deferral.sinceMs >= CANARY_DEFERRAL_MAX_MS) {
+    return held("CanaryDeferred", `keeps deferring its upgrade: ${deferral.reason}`);
   }
-  // A starting agent has not asked its updater yet, and only looks incapable.
-  const isOnItsWay = status.step !== undefined || ON_ITS_WAY.has(desiredReason);
-  return isOnItsWay ? { canary, state: "waiting" } : held("CanaryIncapable", `cannot be upgraded: ${desiredReason}`);
+  return stage === "incapable" ? held("CanaryIncapable", problem) : { canary, state: "waiting" };
 }
-
-const ON_ITS_WAY: ReadonlySet<string | undefined> = new Set<DesiredReason>(["Pending", "Upgrading", "Paused"]);

@@ -1,100 +1,74 @@
 /**
- * The record of a rollout: one version and revision of a release.
+ * The history of a rollout: how far one version and revision got.
  *
- * A release's status counts the devices that it has now, which falls to zero as another release takes over. A record
- * keeps the furthest point instead, so neither that nor a lagging operator can erase the outcome.
+ * A tally counts the devices that a resource has now, which falls to zero as another takes over. A record keeps the
+ * furthest point instead, so neither that nor a lagging operator can erase or rewrite an outcome.
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
-import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { releaseTarget } from "../releases/attempt.ts";
-import { FAILING_STATES, failureOf, type TargetState, targetState } from "../releases/release_counts.ts";
-import { type Outcome, Outcomes } from "./outcomes.ts";
+import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
+import { ageOf, joined, withDetail } from "../display/format.ts";
+import type { Tally } from "./tally.ts";
 
-/** How a device's desired release ended there; undefined if it has not. */
-export function releaseOutcome(status: DeviceStatus, state: TargetState): Outcome | undefined {
-  const { agentVersion, desiredReason, livenessSince, upgrade } = status;
-  if (state === "current") {
-    const wasUpgraded = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
-    return { kind: "succeeded", atMs: wasUpgraded ? Date.parse(upgrade.updatedAt) : 0 };
-  }
-  if (!FAILING_STATES.has(state)) return undefined;
-  if (state === "lost") return { kind: "failed", atMs: Date.parse(livenessSince), reason: "Lost" };
-  const failure = failureOf(status);
-  const reason = desiredReason === "TooManyFailures" ? desiredReason : failure?.reason;
-  return { kind: "failed", atMs: failure ? Date.parse(failure.updatedAt) : 0, reason, error: failure?.error };
+/** A resource, with what tells one of its rollouts from the next. */
+export interface Versioned {
+  readonly metadata: StoredMetadata;
+  readonly spec: Pick<RolloutHistoryRecord, "version" | "revision">;
 }
 
-type RolloutCounts = Record<"targets" | Exclude<TargetState, "pending" | "upgrading">, number>;
+const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
+type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 
-/** A release's targets at one moment. */
-export class RolloutSnapshot {
-  readonly release: AgentRelease;
-  readonly counts = { targets: 0, current: 0, failed: 0, rolledBack: 0, quarantined: 0, lost: 0, ineligible: 0 };
-  readonly #outcomes = new Outcomes();
-  #startMs: number;
-
-  constructor(release: AgentRelease, nowMs: number) {
-    this.release = release;
-    this.#startMs = nowMs;
-  }
-
-  add(deviceId: string, status: DeviceStatus): void {
-    const { agentVersion, arch = "", desiredReason, failedIdentities, form = "", upgrade } = status;
-    const state = targetState(status);
-    const { candidate, identity } = releaseTarget(this.release, arch, form) ?? {};
-    this.counts.targets++;
-    if (identity !== undefined && upgrade?.releaseIdentity === identity) {
-      this.#startMs = Math.min(this.#startMs, Date.parse(upgrade.updatedAt));
-    }
-    if (state === undefined || state === "pending" || state === "upgrading") return;
-    // Just after a release is edited, its devices still show how the previous version or revision went.
-    if (state === "current" && agentVersion !== this.release.spec.version) return;
-    if (desiredReason === "Failed" || desiredReason === "RolledBack") {
-      const failed = [...failedIdentities, ...status.notRetried ?? []];
-      const isByHand = upgrade !== undefined && upgrade.releaseIdentity === undefined;
-      if (!isByHand && !failed.some((known) => known === identity || known === candidate)) return;
-    }
-    this.counts[state]++;
-    const outcome = releaseOutcome(status, state);
-    if (outcome !== undefined) this.#outcomes.add(deviceId, outcome);
-  }
-
-  /** @param continued The rollout's stored record, if it has one */
-  record(continued?: RolloutHistoryRecord): RolloutHistoryRecord {
-    const { metadata: { creationTimestamp, name }, spec: { revision, version } } = this.release;
-    const { generation, uid } = resourceIdentity(this.release.metadata);
-    const startMs = Math.max(Date.parse(creationTimestamp), generation === 1 ? 0 : this.#startMs);
-    const startedAt = continued?.startedAt ?? new Date(startMs).toISOString();
-    return defined({
-      schema: HISTORY_SCHEMA,
-      name,
-      uid,
-      generation: continued?.generation ?? generation,
-      version,
-      revision,
-      ...this.counts,
-      reasons: this.#outcomes.reasons(),
-      progress: this.#outcomes.progress(Date.parse(startedAt)),
-      startedAt,
-      end: continued?.end,
-    });
-  }
+/** A resource's targets at one moment. */
+export interface RolloutSnapshot {
+  readonly resource: Versioned;
+  readonly tally: Tally<keyof RolloutCounts>;
+  /** The earliest sign of this version and revision. */
+  readonly startMs: number;
 }
 
-/** Whether fewer devices have finished, or as many of fewer targets. Lost and quarantined ones may yet finish. */
-export function isBehind(counts: RolloutCounts, other: RolloutCounts): boolean {
+function countsOf({ tally }: RolloutSnapshot): RolloutCounts {
+  return Object.fromEntries(COUNTS.map((name) => [name, tally.count(name)])) as RolloutCounts;
+}
+
+/** @param continued The rollout's stored record, if it has one */
+export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRecord): RolloutHistoryRecord {
+  const { resource: { metadata, spec: { revision, version } }, tally } = snapshot;
+  const { generation, uid } = resourceIdentity(metadata);
+  const startMs = Math.max(Date.parse(metadata.creationTimestamp), generation === 1 ? 0 : snapshot.startMs);
+  const startedAt = continued?.startedAt ?? new Date(startMs).toISOString();
+  return defined({
+    schema: HISTORY_SCHEMA,
+    name: metadata.name,
+    uid,
+    generation: continued?.generation ?? generation,
+    version,
+    revision,
+    ...countsOf(snapshot),
+    reasons: tally.reasons(),
+    progress: tally.progress(Date.parse(startedAt)),
+    startedAt,
+    end: continued?.end,
+  });
+}
+
+/** Whether a snapshot adds to what is known. One that does not, as when devices leave and return, changes nothing. */
+export function isNews(snapshot: RolloutSnapshot, known: RolloutSnapshot | RolloutHistoryRecord): boolean {
+  const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
+  // Lost and quarantined devices may yet finish.
   const finished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
-  return (finished(counts) - finished(other) || counts.targets - other.targets) < 0;
+  // A device that has tried something else since may remember no more than that it failed.
+  const lead = finished(now) - finished(before) || now.targets - before.targets || before.failed - now.failed;
+  return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
 
-/** The record of a release's present version and revision. Going back to an earlier version starts a new one. */
+/** The record of a resource's present version and revision. Going back to an earlier version starts a new one. */
 export function rolloutOf(
-  { metadata, spec }: AgentRelease,
+  { metadata, spec }: Versioned,
   records: readonly RolloutHistoryRecord[],
 ): RolloutHistoryRecord | undefined {
   const own = resourceIdentity(metadata);
@@ -103,26 +77,26 @@ export function rolloutOf(
   return latest?.version === spec.version && latest.revision === spec.revision ? latest : undefined;
 }
 
-interface RolloutFacts {
+interface HistoryFacts {
   readonly nowMs: number;
-  /** Undefined if no release has the name. */
-  readonly release: AgentRelease | undefined;
+  /** Undefined if no resource has the name. */
+  readonly resource: Versioned | undefined;
   readonly hasTargets: boolean;
   /** Oldest first. */
   readonly snapshots: readonly RolloutSnapshot[];
 }
 
 /** All records of one name, as they should be stored. */
-export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: RolloutFacts): RolloutHistoryRecord[] {
-  const { hasTargets, nowMs, release, snapshots } = facts;
+export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: HistoryFacts): RolloutHistoryRecord[] {
+  const { hasTargets, nowMs, resource, snapshots } = facts;
   const records = [...stored];
   for (const snapshot of snapshots) {
-    const known = rolloutOf(snapshot.release, records);
-    if (known === undefined) records.push(snapshot.record());
-    else if (!isBehind(snapshot.counts, known)) records[records.indexOf(known)] = snapshot.record(known);
+    const known = rolloutOf(snapshot.resource, records);
+    if (known === undefined) records.push(recordOf(snapshot));
+    else if (isNews(snapshot, known)) records[records.indexOf(known)] = recordOf(snapshot, known);
   }
-  const present = release && rolloutOf(release, records);
-  const own = release && resourceIdentity(release.metadata);
+  const present = resource && rolloutOf(resource, records);
+  const own = resource && resourceIdentity(resource.metadata);
   // Another operator has seen a newer spec, and so knows better what has ended.
   if (records.some(({ generation, uid }) => uid === own?.uid && generation > own.generation)) return records;
   return records.map((record) => {
@@ -132,4 +106,23 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: Rol
     const reason = record === present ? "Replaced" : exists ? "Changed" : "Deleted";
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };
   });
+}
+
+/** `3 DiskFull, 1 Lost` */
+export function reasonsText(reasons: readonly FailureReason[] = []): string | undefined {
+  return joined(reasons.map(({ devices, reason }) => `${devices} ${reason}`));
+}
+
+export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs: number): Block {
+  return section(
+    "Rollouts",
+    tableBlock(records, [
+      { title: "VERSION", cell: ({ version }) => version },
+      numberColumn("REV", ({ revision }) => revision),
+      { title: "STARTED", cell: ({ startedAt }) => ageOf(startedAt, nowMs) },
+      { title: "ENDED", cell: ({ end }) => end && withDetail(ageOf(end.at, nowMs), end.reason) },
+      { title: "REACHED", align: "right", cell: ({ current, targets }) => `${current}/${targets}` },
+      { title: "FAILURES", cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
+    ]),
+  );
 }

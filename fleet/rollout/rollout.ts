@@ -1,17 +1,16 @@
 /**
- * The rules of a rollout: canaries go first, the brake stops a version that keeps failing, and `maxInFlight` limits how
- * many devices upgrade at once. Pure; times are the broker's.
+ * The rules of a rollout: canaries go first, the brake stops a change that keeps failing, and `maxInFlight` limits how
+ * many devices take it at once. Times are the broker's.
+ *
+ * Nothing in this folder knows a kind of resource. A kind describes its resource as a {@link Change}, and each device as
+ * a {@link Target}.
  *
  * @module
  */
-import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
-import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
-import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { IN_FLIGHT_MAX, ROLLOUT_IDENTITIES_MAX } from "../../contracts/limits.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   HOLD_REASONS,
   type HoldReason,
@@ -19,49 +18,52 @@ import {
   type RolloutRecord,
   type RolloutStatus,
 } from "../../contracts/rollout.ts";
-import { isRefusal } from "../conditions.ts";
 import { partialList } from "../display/format.ts";
-import type { AttemptContent, ClosedGate } from "../releases/attempt.ts";
-import { chooseCanaries, type DeviceView, isAvailable, judgeCanary, withdrawnCanary } from "./canaries.ts";
+import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
 
 /** Fewest failed devices that apply the brake: one or two may simply be broken. */
 export const BRAKE_FAILURES_MIN = 3;
 /** The brake applies when more than one in this many finished attempts has failed. */
 const BRAKE_ONE_IN = 10;
-
 /** How many devices a message names. */
 const NAMED_MAX = 3;
-const IDENTITIES = new WeakMap<AgentReleaseSpec, string>();
 
-/** Leaves out the URLs: renewing a signed one must not restart the canaries or release the brake. */
-export function rolloutIdentity(spec: AgentReleaseSpec): string {
-  let identity = IDENTITIES.get(spec);
-  if (identity === undefined) {
-    const binaries = spec.artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
-    IDENTITIES.set(spec, identity = canonicalDigest({ version: spec.version, revision: spec.revision, binaries }));
-  }
-  return identity;
+/** The fields of a spec that steer its rollout. */
+export interface RolloutSettings {
+  readonly paused?: boolean;
+  readonly soakSeconds?: number;
+  readonly maxInFlight?: number;
+  readonly acknowledgedHold?: string;
 }
 
-export function isRolloutOf({ metadata, spec }: AgentRelease, record: RolloutRecord): boolean {
-  return record.releaseUid === resourceIdentity(metadata).uid && record.identity === rolloutIdentity(spec);
+/** What a resource wants on its devices. */
+export interface Change {
+  /** For messages, such as `release` and `version 1.2.0`. */
+  readonly noun: string;
+  readonly title: string;
+  readonly uid: string;
+  /** A digest of the content. Another one starts another rollout. */
+  readonly identity: string;
+  /** The identities under which devices report their attempts at it. */
+  readonly attempts: readonly string[];
+  readonly settings: RolloutSettings;
+  /** The summary in the resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
+  readonly summary: RolloutStatus | "unguarded" | undefined;
 }
 
-/** Whether an operator that knew no rollouts has already acted on this spec. */
-export function predatesRollouts({ metadata, status }: AgentRelease): boolean {
-  if (status === undefined || isRefusal(status)) return false;
-  return status.rollout === undefined && status.observedGeneration === metadata.generation;
+export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): boolean {
+  return record.releaseUid === uid && record.identity === identity;
 }
 
-/** The stored record if it belongs to this identity of the release, or else a new one. */
-export function currentRollout(release: AgentRelease, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
-  if (stored !== undefined && isRolloutOf(release, stored)) return stored;
-  const { metadata, spec, status } = release;
-  const earlier = stored?.releaseUid === resourceIdentity(metadata).uid ? stored : undefined;
+/** The stored record if it belongs to this change, or else a new one. */
+export function currentRollout(change: Change, stored: RolloutRecord | undefined, nowMs: number): RolloutRecord {
+  if (stored !== undefined && isRolloutOf(change, stored)) return stored;
+  const { identity, summary, uid } = change;
+  const earlier = stored?.releaseUid === uid ? stored : undefined;
   const fresh: RolloutRecord = {
     schema: ROLLOUT_SCHEMA,
-    releaseUid: resourceIdentity(metadata).uid,
-    identity: rolloutIdentity(spec),
+    releaseUid: uid,
+    identity,
     rule: "Undecided",
     startedAt: new Date(nowMs).toISOString(),
     canaries: 0,
@@ -72,10 +74,9 @@ export function currentRollout(release: AgentRelease, stored: RolloutRecord | un
     attempted: [],
   };
   if (earlier !== undefined) return fresh;
-  if (predatesRollouts(release)) return { ...fresh, rule: "Unguarded", openedAt: fresh.startedAt };
+  if (summary === "unguarded") return { ...fresh, rule: "Unguarded", openedAt: fresh.startedAt };
   // The record was lost. The status remembers an open gate and the brake, but canaries must be chosen again.
-  const isKnown = status?.rollout?.identity === fresh.identity && status.rollout.openedAt !== undefined;
-  return isKnown ? { ...fresh, ...status.rollout } : fresh;
+  return summary?.identity === identity && summary.openedAt !== undefined ? { ...fresh, ...summary } : fresh;
 }
 
 export function rolloutSummary(record: RolloutRecord): RolloutStatus {
@@ -83,12 +84,15 @@ export function rolloutSummary(record: RolloutRecord): RolloutStatus {
   return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold });
 }
 
-/** Whether a device may get an attempt. `undecided` lasts only until the release controller has run. */
+/** Why a rollout keeps a device from getting its attempt. */
+export type ClosedGate = "WaitingForCanaries" | "ReleaseHeld" | "Queued";
+
+/** Whether a device may get an attempt. `undecided` lasts only until the rollout's next step. */
 export type Gate = "open" | "undecided" | ClosedGate;
 
 const LISTED = new WeakMap<RolloutRecord, Record<"members" | "inFlight", ReadonlySet<string>>>();
 
-export function gateOf(record: RolloutRecord | undefined, { maxInFlight }: AgentReleaseSpec, deviceId: string): Gate {
+export function gateOf(record: RolloutRecord | undefined, { maxInFlight }: RolloutSettings, deviceId: string): Gate {
   if (record === undefined || (record.rule === "Undecided" && record.hold === undefined)) return "undecided";
   let listed = LISTED.get(record);
   if (listed === undefined) {
@@ -106,7 +110,7 @@ function stopsAttempts({ hold }: RolloutRecord): boolean {
   return hold !== undefined && hold.reason !== "CanaryDeferred";
 }
 
-/** Attempts that have ended, and those among them that the version is to blame for. */
+/** Attempts that have ended, and those among them that the change is to blame for. */
 export interface Results {
   readonly ended: number;
   readonly failed: number;
@@ -114,28 +118,27 @@ export interface Results {
 
 export interface RolloutFacts {
   readonly nowMs: number;
-  readonly spec: AgentReleaseSpec;
+  readonly change: Change;
   readonly defaultSoakMs: number;
   /** See {@link chooseCanaries}. Undefined if the rule is not to be decided now. */
-  readonly candidates: ReadonlyMap<string, DeviceView | undefined> | undefined;
+  readonly candidates: ReadonlyMap<string, Target | undefined> | undefined;
   /** Undefined for a device that is not a target. */
-  readonly view: (deviceId: string) => DeviceView | undefined;
+  readonly target: (deviceId: string) => Target | undefined;
   readonly retirement: (deviceId: string) => DeviceSpec["retired"];
   readonly results: (identities: readonly string[], sinceMs: number | undefined) => Results;
   /** Devices with a report that `results` does not include yet. They keep their slots until it does. */
   readonly uncounted: ReadonlySet<string>;
-  /** Online targets that are upgrading, and those that want a slot, longest waiting first. Both may be out of date. */
-  readonly upgrading: Iterable<string>;
+  /** Online targets that are under way, and those that want a slot, longest waiting first. Both may be out of date. */
+  readonly underWay: Iterable<string>;
   readonly queued: Iterable<string>;
 }
 
 /** One step of a rollout. */
 export function nextRollout(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const { artifacts, revision, version } = facts.spec;
-  const identities = artifacts.map((artifact) => releaseIdentity({ version, revision, artifact }));
-  const attempted = [...record.attempted.filter((known) => !identities.includes(known)), ...identities];
+  const { attempts, settings } = facts.change;
+  const attempted = [...record.attempted.filter((known) => !attempts.includes(known)), ...attempts];
   let next = { ...record, attempted: attempted.slice(-ROLLOUT_IDENTITIES_MAX) };
-  if (next.hold !== undefined && next.hold.id === facts.spec.acknowledgedHold) next = proceed(next, facts);
+  if (next.hold !== undefined && next.hold.id === settings.acknowledgedHold) next = proceed(next, facts);
   if (next.rule === "Undecided") next = decideRule(next, facts);
   if (next.rule === "CanariesFirst" && next.openedAt === undefined) next = followCanaries(next, facts);
   if (next.rule !== "Unguarded" && next.openedAt !== undefined) next = judgeBrake(next, facts);
@@ -166,14 +169,12 @@ function decideRule(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   );
 }
 
-function verdicts(
-  { members }: RolloutRecord,
-  { defaultSoakMs, retirement, spec: { soakSeconds }, view }: RolloutFacts,
-) {
-  const soakMs = soakSeconds === undefined ? defaultSoakMs : soakSeconds * 1_000;
+function verdicts({ members }: RolloutRecord, facts: RolloutFacts) {
+  const { noun, settings: { soakSeconds } } = facts.change;
+  const soakMs = soakSeconds === undefined ? facts.defaultSoakMs : soakSeconds * 1_000;
   return members.map((canary) => {
-    const target = view(canary.id);
-    return target ? judgeCanary(canary, target, soakMs) : withdrawnCanary(canary, retirement(canary.id));
+    const target = facts.target(canary.id);
+    return target ? judgeCanary(canary, target, soakMs) : withdrawnCanary(canary, facts.retirement(canary.id), noun);
   });
 }
 
@@ -200,23 +201,16 @@ function judgeBrake(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   // Only further results can release the brake. An operator that lags behind sees fewer.
   if (hold !== undefined && ended <= (brakedAfter ?? Infinity)) return record;
   if (!brakeApplies({ ended, failed })) return unheld(record);
-  const message = `${failed} of ${ended} finished upgrades failed because of version ${facts.spec.version}`;
+  const message = `${failed} of ${ended} finished upgrades failed because of ${facts.change.title}`;
   return { ...held(record, facts, "BrakeApplied", message), brakedAfter: ended };
 }
 
 function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
-  const { maxInFlight } = facts.spec;
+  const { settings, settings: { maxInFlight } } = facts.change;
   if (maxInFlight === undefined) return [];
   const needsSlot = (id: string): boolean => {
-    const { status, deferral } = facts.view(id) ?? {};
-    if (!isAvailable(status)) return false;
-    const phase = status?.upgrade?.phase;
-    // A device that puts its attempt off downloads nothing, perhaps for weeks, even if it has announced the attempt.
-    if (phase !== undefined && !isTerminalPhase(phase)) {
-      return deferral === undefined || status?.desiredReason === "Pending";
-    }
-    if (status?.desiredReason !== "Pending" || deferral !== undefined) return false;
-    return gateOf(record, facts.spec, id) !== "WaitingForCanaries";
+    const slot = facts.target(id)?.slot;
+    return slot === "uses" || (slot === "wants" && gateOf(record, settings, id) !== "WaitingForCanaries");
   };
   const slots = new Set(record.inFlight.filter((id) => facts.uncounted.has(id) || needsSlot(id)));
   const fill = (ids: Iterable<string>, limit: number, wants: (id: string) => boolean): void => {
@@ -226,7 +220,7 @@ function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
     }
   };
   // A device that was silent may come back in the middle of its upgrade.
-  fill(facts.upgrading, IN_FLIGHT_MAX, (id) => facts.view(id)?.status.desiredReason === "Upgrading" && needsSlot(id));
+  fill(facts.underWay, IN_FLIGHT_MAX, (id) => facts.target(id)?.stage === "underWay" && needsSlot(id));
   const waiting = record.openedAt === undefined ? record.members.map(({ id }) => id) : facts.queued;
   if (!stopsAttempts(record)) fill(waiting, maxInFlight, needsSlot);
   return [...slots];
@@ -250,16 +244,4 @@ function held(
 
 function unheld({ hold: _hold, brakedAfter: _brakedAfter, ...record }: RolloutRecord): RolloutRecord {
   return record;
-}
-
-/**
- * The same UUID until the spec changes or the device reports another attempt. If a hold withdraws an intent just as the
- * device picks it up, and it is written again later, the device recognizes it and does not run it twice.
- */
-export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
-  const { generation, uid } = resourceIdentity(metadata);
-  const hex = sha256Hex(
-    [uid, generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
-  );
-  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`;
 }

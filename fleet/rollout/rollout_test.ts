@@ -11,9 +11,9 @@ import {
 import { identityAnnotations } from "../../contracts/resource_identity.ts";
 import { rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
-import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
-import type { DeviceView } from "./canaries.ts";
+import { releaseChange } from "../releases/rollout.ts";
+import type { Target } from "./canaries.ts";
 import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
@@ -24,24 +24,27 @@ function longIds(count: number): string[] {
 
 /** The rollout of a fleet in which every device is a canary, and soaks. */
 function soaking(fleetSize: number) {
-  const view: DeviceView = {
-    status: sampleDeviceStatus({ desiredReason: "UpToDate" }),
+  const target: Target = {
+    stage: "done",
+    slot: undefined,
+    isOnline: true,
+    isOnHold: false,
     hasCanaryLabel: true,
     process: { id: 2 ** 30, sinceMs: 0 },
     heartbeatAtMs: 0,
     deferral: undefined,
     reportRevision: 1,
   };
-  return nextRollout(currentRollout(RELEASE, undefined, 0), {
+  return nextRollout(currentRollout(releaseChange(RELEASE), undefined, 0), {
     nowMs: 0,
-    spec: RELEASE.spec,
+    change: releaseChange(RELEASE),
     defaultSoakMs: 0,
-    candidates: new Map(longIds(fleetSize).map((id) => [id, view])),
-    view: () => view,
+    candidates: new Map(longIds(fleetSize).map((id) => [id, target])),
+    target: () => target,
     retirement: () => undefined,
     results: () => ({ ended: 0, failed: 0 }),
     uncounted: new Set(),
-    upgrading: [],
+    underWay: [],
     queued: [],
   });
 }
@@ -73,8 +76,8 @@ Deno.test("an imported release keeps its rollout, and a recreated one starts ove
   const recreated = { ...RELEASE, metadata: { ...RELEASE.metadata, uid: crypto.randomUUID() } };
   const annotations = identityAnnotations("r", RELEASE.metadata, 1);
   const imported = { ...recreated, metadata: { ...recreated.metadata, annotations } };
-  assertEquals(currentRollout(imported, record, 1), record);
-  assertEquals(currentRollout(recreated, record, 1).rule, "Undecided");
+  assertEquals(currentRollout(releaseChange(imported), record, 1), record);
+  assertEquals(currentRollout(releaseChange(recreated), record, 1).rule, "Undecided");
 });
 
 Deno.test("soakSeconds and maxInFlight have limits", () => {

@@ -6,6 +6,9 @@
 import { HISTORY_SCHEMA, type TickRecord } from "../../contracts/history.ts";
 import type { TaskHistoryRecord } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
+import { type Column, toned } from "../display/blocks.ts";
+import { withDetail } from "../display/format.ts";
+import { reasonsText } from "../rollout/history.ts";
 
 export function tickRecords(
   { metadata: { name, uid }, status: { lastRun, lastSkipped } = {} }: TaskSchedule,
@@ -31,3 +34,21 @@ export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHi
   return [...distinct.values()].map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
     .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));
 }
+
+export const TICK_COLUMNS: readonly Column<TickOutcome>[] = [
+  { title: "DUE", cell: ({ dueAt, manual }) => withDetail(dueAt, manual ? "run-now" : undefined) },
+  { title: "TASK", cell: ({ run }) => run },
+  {
+    title: "RESULT",
+    cell: ({ outcome, skipped }) =>
+      outcome
+        ? toned(outcome.reason, outcome.phase === "Complete" ? "good" : "bad")
+        : toned(skipped ? `Skipped (${skipped.reason})` : "Started", "busy"),
+  },
+  { title: "DONE", align: "right", cell: ({ outcome }) => outcome && `${outcome.succeeded}/${outcome.targets}` },
+  {
+    title: "DETAILS",
+    cuttable: true,
+    cell: ({ outcome, skipped }) => skipped?.message ?? reasonsText(outcome?.reasons),
+  },
+];

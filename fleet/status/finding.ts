@@ -6,7 +6,7 @@
  */
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { counted } from "../display/format.ts";
-import type { Tally } from "./tally.ts";
+import type { Tally } from "../rollout/tally.ts";
 
 /** In the order of a report: what can still be stopped comes first. Scripts match on these. */
 export const FINDING_CODES = [
@@ -87,9 +87,9 @@ export const REASONS_SHOWN_MAX = 3;
 
 /** What the failed devices have in common, and their most frequent reasons. */
 export function failureLines(tally: Tally | undefined, fallback: string | undefined): string[] {
-  if (!tally?.outcomes.failed.size) return fallback === undefined ? [] : [fallback];
-  const { failed, succeeded } = tally.outcomes;
-  const lines = tally.outcomes.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
+  if (!tally?.failed.size) return fallback === undefined ? [] : [fallback];
+  const { failed, succeeded } = tally;
+  const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
     const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
     // The errors of a run start with their reason.
     const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;

@@ -6,8 +6,8 @@
 import type { Device, Liveness } from "../../contracts/device_resource.ts";
 import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
+import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
-import { URGENT_DEVICES_MIN } from "./tally.ts";
 
 /** Time within which that part of the fleet must fall silent, in ms, so that everyday outages do not add up. */
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
@@ -43,12 +43,9 @@ export class FleetCounts {
   readonly #liveness: Record<Liveness, number> = { Online: 0, Stale: 0, Lost: 0, Unknown: 0 };
   readonly #sites = new Map<string, Site>();
   readonly #mostlySilent = new Map<string, Site>();
-  readonly #pendingSilent = new Map<string, number>();
-  readonly #available = new Map<string, number>();
   readonly #silences = new Timeline();
   readonly #expiries = new Timeline();
   readonly #problems = new Map<DeviceProblemCode, number>();
-  readonly #withoutUpdater = new Map<string, number>();
   readonly #upgrades = new Timeline();
   #held = 0;
 
@@ -92,11 +89,6 @@ export class FleetCounts {
     return this.#upgrades.size - this.#upgrades.countFrom(nowMs - UPGRADE_STALLED_AFTER_MS);
   }
 
-  /** How many of a release's targets are ineligible only because they cannot reach their updater. */
-  withoutUpdaterOf(release: string): number {
-    return this.#withoutUpdater.get(release) ?? 0;
-  }
-
   /** The earliest expiry among online devices. Those of silent devices may have been renewed since. */
   get credentialsExpireAtMs(): number | undefined {
     return this.#expiries.firstMs;
@@ -105,16 +97,6 @@ export class FleetCounts {
   /** Online devices whose credentials expire before this time. */
   credentialsExpiringBefore(atMs: number): number {
     return this.#expiries.size - this.#expiries.countFrom(atMs);
-  }
-
-  /** How many of a release's `pending` targets are not online. */
-  pendingSilentOf(release: string): number {
-    return this.#pendingSilent.get(release) ?? 0;
-  }
-
-  /** How many of a release's pending targets could start now: they are online and not on hold. */
-  availableTo(release: string): number {
-    return this.#available.get(release) ?? 0;
   }
 
   /** Sorted by name. Devices without the label are in no site. */
@@ -151,13 +133,6 @@ export class FleetCounts {
     if (silentSinceMs !== undefined) this.#silences.add(silentSinceMs, by);
     if (liveness === "Online" && status?.credentialsExpireAt !== undefined) {
       this.#expiries.add(Date.parse(status.credentialsExpireAt), by);
-    }
-    if (liveness !== "Online" && state === "pending") addCount(this.#pendingSilent, status?.desiredRelease ?? "", by);
-    if (liveness === "Online" && state === "pending" && status?.desiredReason !== "OnHold") {
-      addCount(this.#available, status?.desiredRelease ?? "", by);
-    }
-    if (state === "ineligible" && status?.desiredReason === "UpdaterUnavailable") {
-      addCount(this.#withoutUpdater, status.desiredRelease ?? "", by);
     }
 
     const name = metadata.labels?.[SITE_LABEL];

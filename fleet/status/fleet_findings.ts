@@ -9,6 +9,7 @@ import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../devices/liveness.ts";
 import { age, byteSize, counted, joined, partialList, someNames } from "../display/format.ts";
 import { KINDS } from "../kinds/registry.ts";
+import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
 import { type Finding, instantOf } from "./finding.ts";
@@ -16,7 +17,6 @@ import { bySite, SITE_LABEL } from "./fleet_counts.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
-import { URGENT_DEVICES_MIN } from "./tally.ts";
 import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
 /** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */

@@ -14,18 +14,22 @@ import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
 import { NAMED_DEVICES_MAX } from "../display/format.ts";
-import { ReleaseCounts, targetState } from "../releases/release_counts.ts";
-import { releaseOutcome } from "../rollout/history.ts";
+import { ReleaseCounts } from "../releases/release_counts.ts";
+import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
-import { type DeploymentTally, Tally } from "./tally.ts";
 
 /** Something that a running operator would have done by now. */
 export interface OverdueWork {
   readonly what: string;
   /** Undefined if no document records it. */
   readonly sinceMs: number | undefined;
+}
+
+export class DeploymentTally extends Tally {
+  /** Devices that have had the deployment for long and are not ready, although nothing else is wrong with them. */
+  readonly stuck: string[] = [];
 }
 
 export class FleetView {
@@ -48,7 +52,6 @@ export class FleetView {
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();
   readonly #devices = new Map<string, Device>();
-  readonly #releaseTallies = new Map<string, Tally>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
   /** Online devices, by when their credentials expire. */
@@ -68,17 +71,7 @@ export class FleetView {
       this.#devices.set(name, device);
       this.#count(device, 1);
     }
-    for (const release of this.releaseCounts.set(name, device?.status)) {
-      if (this.releaseCounts.countsOf(release).targets === 0) this.#releaseTallies.delete(release);
-    }
-  }
-
-  releaseTally(name: string): Tally {
-    return this.#releaseTallies.get(name) ?? new Tally();
-  }
-
-  availableTo(release: string): number {
-    return this.counts.availableTo(release);
+    this.releaseCounts.set(name, device ?? undefined);
   }
 
   affectedBy(code: DeviceProblemCode): AffectedDevices {
@@ -113,11 +106,6 @@ export class FleetView {
       if (names.size === 0) this.#expiring.delete(atMs);
       else this.#expiring.set(atMs, names);
     }
-    const state = targetState(status);
-    if (status.desiredRelease === undefined || state === undefined || state === "ineligible") return;
-    const tally = this.releaseTally(status.desiredRelease);
-    this.#releaseTallies.set(status.desiredRelease, tally);
-    tally.add(name, device, releaseOutcome(status, state), by);
   }
 }
 

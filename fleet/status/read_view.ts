@@ -4,18 +4,17 @@
  * @module
  */
 import type { Device } from "../../contracts/device_resource.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { deploymentTargetState } from "../deployments/deployment_counts.ts";
-import { type FleetAccess, reportedValue } from "../fleet_access.ts";
-import { overdueLiveness } from "../devices/liveness.ts";
-import { lateFromMs } from "../tasks/history.ts";
+import { deploymentOutcome, deploymentTargetState } from "../deployments/deployment_counts.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
-import { FleetView, type OverdueWork } from "./fleet_view.ts";
+import { overdueLiveness } from "../devices/liveness.ts";
+import { type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { lateFromMs } from "../tasks/history.ts";
+import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
 import { RunTally } from "./run_tally.ts";
-import { DeploymentTally } from "./tally.ts";
 import { reportedRuns } from "./task_findings.ts";
 
 const OFFLINE_ONE_BY_ONE_MAX = 50;
@@ -136,13 +135,11 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
   for (const { desired, deviceId, status } of found) {
     const entry = reportedValue(desired);
     if (entry === undefined) continue;
-    const report = reportedValue(status);
-    const phase = deploymentTargetState(entry.generation, entry.generation, report ?? null);
-    const kind = phase === "ready" ? "succeeded" : phase === "failed" ? phase : undefined;
-    const atMs = status.kind === "value" ? status.receivedAtMs : 0;
+    const report = status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : null;
+    const outcome = deploymentOutcome({ generation: entry.generation, report });
     const device = view.devices.get(deviceId);
-    tally.add(deviceId, device, kind && { kind, atMs, reason: report?.reason, error: report?.error });
-    const isWaiting = kind === undefined && desired.kind === "value" && device !== undefined;
+    tally.add(deviceId, { device, outcome });
+    const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
     if (isWaiting && isStuck(device, desired.receivedAtMs, fleet.nowMs())) tally.stuck.push(deviceId);
   }
   view.deploymentTallies.set(deploymentId, tally);

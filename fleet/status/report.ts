@@ -11,6 +11,7 @@ import type { TaskRun } from "../../contracts/task_run.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 import { releaseState } from "../releases/kind.ts";
+import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
 import { deviceFindings } from "./device_findings.ts";
 import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
@@ -19,7 +20,6 @@ import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { resourceFindings } from "./resource_findings.ts";
 import { isStopped, rolloutFindings } from "./rollout_findings.ts";
-import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "./tally.ts";
 import { taskFindings } from "./task_findings.ts";
 
 /** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
@@ -106,12 +106,12 @@ function bySubject(a: { readonly subject: string }, b: { readonly subject: strin
 export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: number): Activity {
   const { creationTimestamp, name } = release.metadata;
   const { current, targets, upgrading } = view.releaseCounts.countsOf(name);
-  const tally = view.releaseTally(name);
+  const tally = view.releaseCounts.of(name);
   const { openedAt, rule, startedAt = creationTimestamp } = release.status?.rollout ?? {};
   const canariesDoneAt = rule === "CanariesFirst" ? openedAt : undefined;
   const state = releaseState(release);
-  const remaining = isStopped(release) || state === "Canaries" ? 0 : upgrading + view.availableTo(name);
-  const counts = { targets, succeeded: current, failed: tally.outcomes.failed.size };
+  const remaining = isStopped(release) || state === "Canaries" ? 0 : upgrading + tally.count("due");
+  const counts = { targets, succeeded: current, failed: tally.failed.size };
   return {
     subject: `release/${name}`,
     state,
@@ -140,15 +140,14 @@ export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowM
 }
 
 function course(tally: Tally, startedAt: string, remaining: number, nowMs: number) {
-  const { outcomes } = tally;
   const fromMs = Math.max(Date.parse(startedAt), nowMs - PACE_WINDOW_MS);
-  const finished = outcomes.succeeded.countFrom(fromMs) + outcomes.failed.countFrom(fromMs);
+  const finished = tally.succeeded.countFrom(fromMs) + tally.failed.countFrom(fromMs);
   const hasPace = remaining > 0 && finished >= URGENT_DEVICES_MIN;
   return {
     startedAt,
     estimatedEnd: hasPace ? instantOf(nowMs + remaining * (nowMs - fromMs) / finished) : undefined,
-    progress: outcomes.progress(Date.parse(startedAt)),
-    reasons: outcomes.reasons(),
+    progress: tally.progress(Date.parse(startedAt)),
+    reasons: tally.reasons(),
     commonTrait: tally.commonTrait(),
   };
 }

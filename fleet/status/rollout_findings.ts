@@ -12,9 +12,9 @@ import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab, someNames } from "../display/format.ts";
 import { effectiveHold, problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
+import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { URGENT_DEVICES_MIN } from "./tally.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
@@ -50,7 +50,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
   const { metadata: { name }, spec, status } = release;
   const subject = `release/${name}`;
   const counts = view.releaseCounts.countsOf(name);
-  const tally = view.releaseTally(name);
+  const tally = view.releaseCounts.of(name);
   const why = failureLines(tally, undefined);
   const hold = effectiveHold(status);
   if (hold !== undefined) {
@@ -68,13 +68,13 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
     };
     return;
   }
-  const { failed, succeeded } = tally.outcomes;
+  const { failed, succeeded } = tally;
   // Quarantined devices have a finding of their own.
   if (failed.size === counts.quarantined) return;
   const fromMs = nowMs - RELEASE_FAILING_WINDOW_MS;
   const recent = failed.countFrom(fromMs);
   const toCome = spec.paused ? 0 : counts.pending;
-  const urgent = !spec.paused && view.availableTo(name) > 0 && recent >= URGENT_DEVICES_MIN &&
+  const urgent = !spec.paused && tally.count("due") > 0 && recent >= URGENT_DEVICES_MIN &&
     100 * recent > RELEASE_FAILING_PERCENT * (recent + succeeded.countFrom(fromMs));
   const worst = [...FAILING_STATES].reduce((a, b) => counts[b] > counts[a] ? b : a);
   const spreading = toCome === 0 ? "No more devices will start it" : `${counted(toCome, "more device")} will try it`;
@@ -114,7 +114,7 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
     };
   }
   // Devices without an updater have a finding of their own.
-  if (ineligible > view.counts.withoutUpdaterOf(name)) {
+  if (ineligible > view.releaseCounts.of(name).count("awaitingUpdater")) {
     yield {
       ...common,
       code: "DevicesIneligible",
@@ -136,9 +136,9 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
       command: shell`fleetctl release history ${name}`,
     };
   }
-  const online = view.availableTo(name);
+  const online = view.releaseCounts.of(name).count("due");
   if (state !== "Waiting" || online === 0) return;
-  const { failed, succeeded } = view.releaseTally(name).outcomes;
+  const { failed, succeeded } = view.releaseCounts.of(name);
   const sinceMs = Math.max(
     Date.parse(progressingSince ?? creationTimestamp),
     failed.lastMs ?? 0,

@@ -7,9 +7,9 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { isHeld } from "../devices/health.ts";
 import type { LeftOutDevice, TaskPlan } from "../fleet_access.ts";
+import { type CommonTrait, Tally } from "../rollout/tally.ts";
 import { systemUpgrade } from "../tasks/system_upgrade.ts";
 import { type Absence, absenceOf } from "../tasks/targets.ts";
-import { type CommonTrait, Tally } from "./tally.ts";
 
 /** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
@@ -54,7 +54,7 @@ export class RunTally extends Tally {
     this.#openCanaries = new Set(plan.canaries);
     for (const id of [...plan.canaries, ...plan.others]) {
       this.#unfinished.set(id, devices.get(id));
-      this.add(id, devices.get(id), undefined);
+      this.add(id, { device: devices.get(id) });
     }
   }
 
@@ -69,9 +69,9 @@ export class RunTally extends Tally {
     if (result.kind === "accepted") return;
     const device = this.#unfinished.get(deviceId);
     this.#unfinished.delete(deviceId);
-    this.add(deviceId, device, undefined, -1);
+    this.add(deviceId, { device }, -1);
     if (result.isLate) return void this.#late.push(deviceId);
-    this.add(deviceId, device, { ...result, atMs });
+    this.add(deviceId, { device, outcome: { ...result, atMs } });
     if (result.kind === "succeeded" && this.#openCanaries.delete(deviceId)) {
       this.#lastCanaryMs = Math.max(this.#lastCanaryMs ?? 0, atMs);
     }

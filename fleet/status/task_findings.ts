@@ -116,7 +116,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       code: "RunFailing",
       what: `Failed on ${counted(status.failed, "device")}; ${counts}`,
       why,
-      since: instantOf(tally?.outcomes.failed.firstMs) ?? status.startedAt,
+      since: instantOf(tally?.failed.firstMs) ?? status.startedAt,
       next: "The other devices continue; the failed ones need another task",
       command,
     };

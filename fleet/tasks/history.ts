@@ -10,7 +10,7 @@ import {
   type TaskPlanManifest,
   type TaskRun,
 } from "../../contracts/task_run.ts";
-import type { Outcomes } from "../rollout/outcomes.ts";
+import type { Tally } from "../rollout/tally.ts";
 import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
@@ -98,10 +98,10 @@ export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRu
 }
 
 /** Adds the failures by reason and the progress curve. */
-export function withOutcomes(record: TaskHistoryRecord, outcomes: Outcomes): TaskHistoryRecord {
+export function withOutcomes(record: TaskHistoryRecord, tally: Tally): TaskHistoryRecord {
   const { createdAt, failed, reason, startedAt = createdAt } = record;
-  const timedOut = reason !== "Deleted" && isTimeout(reason) ? failed - outcomes.failed.size : 0;
-  return { ...record, reasons: outcomes.reasons(timedOut), progress: outcomes.progress(Date.parse(startedAt)) };
+  const timedOut = reason !== "Deleted" && isTimeout(reason) ? failed - tally.failed.size : 0;
+  return { ...record, reasons: tally.reasons(timedOut), progress: tally.progress(Date.parse(startedAt)) };
 }
 
 /** Results are late from the deadline or the end of the run, whichever comes first. */

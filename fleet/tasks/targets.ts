@@ -5,9 +5,10 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { place } from "../../contracts/placement.ts";
-import { CANARY_LABEL, CANARY_VALUE, type LeftOutReason, type TaskRunSpec } from "../../contracts/task_run.ts";
+import type { LeftOutReason, TaskRunSpec } from "../../contracts/task_run.ts";
 import { whyLeftAlone } from "../devices/holds.ts";
 import type { LeftOutDevice } from "../fleet_access.ts";
+import { isCanary } from "../rollout/canaries.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
@@ -66,11 +67,6 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   if (typeof capabilities === "string") return capabilities;
   if (!isCapable(workloadOf(spec), capabilities)) return "UpdaterTooOld";
   return isCanary(device) ? "canary" : "other";
-}
-
-/** Tasks and releases share this rule. */
-export function isCanary({ labels }: Pick<TargetCandidate, "labels">): boolean {
-  return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
 }
 
 /** The canaries without which a run must not start. One on hold is excused, as long as another goes first. */

@@ -11,8 +11,8 @@ import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
+import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
 import {
   type AttemptDecision,
   decideAttempt,
@@ -20,10 +20,9 @@ import {
   type InfoFacts,
   selectRelease,
 } from "../../fleet/releases/attempt.ts";
-import { isAvailable } from "../../fleet/rollout/canaries.ts";
-import { rolloutIdentity } from "../../fleet/rollout/rollout.ts";
+import { isAvailable, rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
-import { isCanary } from "../../fleet/tasks/targets.ts";
+import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { byName } from "../commands/listing.ts";
 
 /** Resources of any kind. */

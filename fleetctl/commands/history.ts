@@ -6,9 +6,9 @@
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
-import { explainChanges } from "../../fleet/releases/history.ts";
-import { changesSection, rolloutsSection, TICK_COLUMNS } from "../../fleet/releases/history_sections.ts";
-import { tickOutcomes } from "../../fleet/schedules/history.ts";
+import { changesSection, explainChanges } from "../../fleet/releases/history.ts";
+import { rolloutsSection } from "../../fleet/rollout/history.ts";
+import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/history.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";

@@ -1,7 +1,8 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { historyFilter, rolloutHistoryKey } from "../../contracts/history.ts";
-import { RolloutSnapshot } from "../../fleet/rollout/history.ts";
+import { recordOf } from "../../fleet/rollout/history.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
 import { ago, FLEET_NOW_MS, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
@@ -35,7 +36,7 @@ Deno.test("release history says who changed what, and outlives the release", asy
     assertEquals((await runAs(fleet, { USER: "oncall" }, line)).code, EXIT.ok);
   }
   const record = {
-    ...new RolloutSnapshot(stored, FLEET_NOW_MS).record(),
+    ...recordOf({ resource: stored, tally: new Tally(), startMs: FLEET_NOW_MS }),
     targets: 60,
     current: 45,
     reasons: [{ reason: "ExitedBeforeReady", devices: 4 }],

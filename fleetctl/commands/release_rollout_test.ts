@@ -1,10 +1,10 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { rolloutIdentity } from "../../fleet/rollout/rollout.ts";
-import { bytesOf } from "../../testing/samples/agent_samples.ts";
+import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { bytesOf } from "../../testing/samples/agent_samples.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
-import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 const NAME = "agent-1-1";

@@ -130,7 +130,7 @@ Deno.test("the list behind a count has as many devices as the operator counts, w
       ...(desiredReason === undefined ? {} : { desiredReason }),
       ...(release === undefined ? {} : { desiredRelease: release }),
     });
-    counts.set(`d${index}`, status);
+    counts.set(`d${index}`, device(`d${index}`, status));
     return device(`d${index}`, status);
   });
   for (const release of ["a", "b", "c"]) {

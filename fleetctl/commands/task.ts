@@ -9,19 +9,12 @@ import { TASK_DEADLINE_MAX_S, TASK_DEADLINE_MIN_S } from "../../contracts/limits
 import { type TaskHistoryRecord, type TaskRunSpec, taskRunSpec } from "../../contracts/task_run.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
-import { reasonsText } from "../../fleet/releases/history_sections.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { reasonsText } from "../../fleet/rollout/history.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { addChangeOptions, type ChangeOptions, confirmTasks } from "../changes/confirm.ts";
-import { conflictError } from "../changes/plan.ts";
-import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/task_preview.ts";
-import { writeOnce } from "../changes/write.ts";
-import { EXIT, type ExitCode } from "../errors.ts";
-import { renderTable } from "../render/table.ts";
-import { note, withProgress } from "../render/terminal.ts";
 import {
   checked,
   checkedName,
@@ -34,8 +27,15 @@ import {
   type Target,
   targetOf,
 } from "../arguments.ts";
-import { getCommand } from "./get.ts";
+import { addChangeOptions, type ChangeOptions, confirmTasks } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { offlineCanariesText, previewRun, renderTaskPreview } from "../changes/task_preview.ts";
+import { writeOnce } from "../changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { renderTable } from "../render/table.ts";
+import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { getCommand } from "./get.ts";
 import { addTaskDevices } from "./task_devices.ts";
 import { WATCH_FORMATS, watchCommand } from "./watch.ts";
 

@@ -12,20 +12,21 @@ import { defined } from "../../contracts/defined.ts";
 import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { type IntentFacts, selectRelease } from "../../fleet/releases/attempt.ts";
-import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
-import { sameJson } from "../../fleet/same_json.ts";
-import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import { RecentOutcomes } from "../metrics/recent_outcomes.ts";
-import { RolloutIndex } from "../rollout/rollout_index.ts";
-import { Deletions } from "./deletions.ts";
-import { type Interner, tryDecode } from "../runtime/documents.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
 import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
 import { heartbeatFacts, type HeartbeatReport, nextRestarts } from "../../fleet/devices/vitals.ts";
+import { type IntentFacts, selectRelease } from "../../fleet/releases/attempt.ts";
+import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
+import { indexEntry } from "../../fleet/releases/rollout.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { isCanary } from "../../fleet/rollout/canaries.ts";
+import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { type Interner, tryDecode } from "../runtime/documents.ts";
+import { Deletions } from "./deletions.ts";
 
 /** What is cached from each per-device bucket. */
 export interface DocumentOf {
@@ -89,9 +90,10 @@ export class FleetCache {
    */
   readonly lost = new Map<string, boolean>();
   readonly counts = new ReleaseCounts();
+  /** Devices with the canary label. */
+  readonly canaries = new Set<string>();
   readonly rollouts = new RolloutIndex();
   readonly fleetCounts = new FleetCounts();
-  readonly recentOutcomes = new RecentOutcomes();
 
   constructor(clock?: Clock) {
     this.deletions = new Deletions(clock);
@@ -141,12 +143,11 @@ export class FleetCache {
     // A person has confirmed the device, so earlier heartbeats no longer count against it.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);
-    this.recentOutcomes.replace(record.device, device);
     this.#index(record, false);
     record.device = device;
     this.#index(record, true);
     record.deviceProblem = null;
-    return { change, releases: change === "none" ? [] : this.counts.set(record.id, device.status) };
+    return { change, releases: change === "none" ? [] : this.counts.set(record.id, device) };
   }
 
   /**
@@ -158,7 +159,6 @@ export class FleetCache {
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#record(id);
     this.fleetCounts.replace(record.device, null);
-    this.recentOutcomes.replace(record.device, null);
     this.#index(record, false);
     const isLoss = problem === null && !this.isDeleted(id) && !this.lost.has(id);
     if (isLoss && record.device !== null) this.lost.set(id, record.device.spec.groups.length > 0);
@@ -257,8 +257,10 @@ export class FleetCache {
     return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
   }
 
-  #index({ device, documents }: DeviceRecord, isPresent: boolean): void {
-    this.rollouts.set(device, documents[BUCKETS.upgradeStatus]?.value, isPresent);
+  #index({ device, documents, id }: DeviceRecord, isPresent: boolean): void {
+    if (device !== null && isCanary(device.metadata)) this.canaries[isPresent ? "add" : "delete"](id);
+    const entry = indexEntry(device?.status, documents[BUCKETS.upgradeStatus]?.value);
+    if (entry !== undefined) this.rollouts.set(id, entry, isPresent);
   }
 
   #record(id: string): DeviceRecord {

@@ -43,7 +43,7 @@ Deno.test("all targets ready", () => {
 });
 
 Deno.test("some pending, some failed", () => {
-  const latestError = { deviceId: "d1", error: "x".repeat(DETAIL_MAX_CHARS), at: "2026-06-01T11:00:00.000Z" };
+  const latestError = { deviceId: "d1", error: "x".repeat(DETAIL_MAX_CHARS), atMs: 0 };
   const status = nextDeploymentStatus(
     undefined,
     facts({

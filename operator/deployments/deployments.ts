@@ -25,7 +25,7 @@ import {
 } from "../../fleet/conditions.ts";
 import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import type { LatestError } from "../../fleet/latest_errors.ts";
+import type { LatestError } from "../../fleet/rollout/tally.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";

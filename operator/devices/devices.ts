@@ -18,11 +18,11 @@ import { type DeviceFacts, type DevicePlan, planDevice } from "../../fleet/devic
 import type { LivenessBounds } from "../../fleet/devices/liveness.ts";
 import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
-import type { DeviceView } from "../../fleet/rollout/canaries.ts";
-import { attemptIdOf, gateOf } from "../../fleet/rollout/rollout.ts";
+import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
+import { isCanary } from "../../fleet/rollout/canaries.ts";
+import { gateOf } from "../../fleet/rollout/rollout.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
-import { isCanary } from "../../fleet/tasks/targets.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
@@ -38,8 +38,7 @@ import {
 import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
-import type { Releases } from "../releases/releases.ts";
-import type { DeviceAccess } from "../rollout/rollouts.ts";
+import type { DeviceAccess, Releases } from "../releases/releases.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
@@ -123,12 +122,11 @@ export class Devices implements DeviceAccess {
     const id = info?.value?.process;
     return {
       status: this.#plan(documents, device, { names }, false).status,
-      hasCanaryLabel: isCanary({ labels: device.metadata.labels ?? {} }),
+      hasCanaryLabel: isCanary(device.metadata),
       process: id === undefined
         ? undefined
         : { id, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
       heartbeatAtMs: beat?.receivedAtMs,
-      deferral: beat?.value?.deferred?.reason,
       reportRevision: report?.revision,
     };
   }

@@ -16,7 +16,10 @@ class World extends FakeOperatorContext {
 
   constructor() {
     super();
-    const releases = new Releases(this.context, () => devices);
+    // The queues of the history are not the subject here.
+    const queue: typeof this.context.queue = (what, reconcile) =>
+      what === "release" ? this.context.queue(what, reconcile) : { add() {}, addAfter() {} };
+    const releases = new Releases({ ...this.context, queue }, () => devices);
     const devices: Devices = new Devices({ ...this.context, bounds: DEFAULT_BOUNDS, releases, onPlacement: () => {} });
   }
 

@@ -3,6 +3,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
 import { releaseTarget } from "../../fleet/releases/attempt.ts";
+import { releaseChange } from "../../fleet/releases/rollout.ts";
 import { currentRollout } from "../../fleet/rollout/rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
@@ -95,7 +96,7 @@ class World {
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
     this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
-    const rollout = currentRollout(written.resource, undefined, this.clock.nowMs());
+    const rollout = currentRollout(releaseChange(written.resource), undefined, this.clock.nowMs());
     const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt });
     await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
     await this.options.releases.rollouts.step(written.resource);

@@ -10,8 +10,10 @@ import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import { effectiveHold } from "../../fleet/releases/kind.ts";
+import type { Timeline } from "../../fleet/rollout/timeline.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
+import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
@@ -62,7 +64,10 @@ function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[
 }
 
 function releases({ fleet, nowMs }: FleetState): string[] {
-  const { counts, fleetCounts, recentOutcomes: recent } = fleet;
+  const { counts, counts: { quarantines } } = fleet;
+  // The times come from the devices' statuses, so these counts survive a restart and include failures from before the
+  // first scrape, which `delta()` would miss.
+  const recent = (events: Timeline) => events.countFrom(nowMs - RELEASE_FAILING_WINDOW_MS);
   const active = [...fleet.releases].filter(({ metadata }) => counts.countsOf(metadata.name).targets > 0);
   const each = (samples: (name: string, release: AgentRelease) => Sample[]) =>
     active.flatMap((release) => samples(release.metadata.name, release));
@@ -72,8 +77,8 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       "A release's targets by state.",
       each((release) => {
         const { pending, rolledBack, targets: _, ...others } = counts.countsOf(release);
-        const silent = fleetCounts.pendingSilentOf(release);
-        const available = fleetCounts.availableTo(release);
+        const silent = counts.of(release).count("pendingSilent");
+        const available = counts.of(release).count("due");
         return byState({ release }, {
           ...others,
           rolled_back: rolledBack,
@@ -89,13 +94,13 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       each((release) =>
         (["succeeded", "failed"] as const).map((
           outcome,
-        ) => [{ release, outcome }, recent[outcome].count(release, nowMs)])
+        ) => [{ release, outcome }, recent(counts.of(release)[outcome])])
       ),
     ),
     gauge(
       "newly_quarantined_devices",
       "Devices quarantined within the last hour, by the release that caused it.",
-      recent.quarantined.releases.map((release) => [{ release }, recent.quarantined.count(release, nowMs)]),
+      quarantines.keys.map((release) => [{ release }, recent(quarantines.of(release).failed)]),
     ),
     gauge("release_paused", "Whether a release is paused.", each((release, { spec }) => [[{ release }, spec.paused]])),
     gauge(

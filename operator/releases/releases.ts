@@ -7,6 +7,7 @@
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
+import { releaseChangeKey } from "../../contracts/history.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import {
   acceptedCondition,
@@ -15,31 +16,44 @@ import {
   offlineTargetsLeft,
   stalled,
 } from "../../fleet/conditions.ts";
-import type { LatestError } from "../../fleet/latest_errors.ts";
+import { changeRecords, releaseSnapshots } from "../../fleet/releases/history.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
+import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import type { LatestError } from "../../fleet/rollout/tally.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
-import { type DeviceAccess, RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
+import { type Recorder, recorder, RolloutHistory } from "../rollout/history.ts";
+import { RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
-import type { ReleaseHistory } from "./history.ts";
+
+/** What releases need from the device controller. A view is undefined if the device has no resource. */
+export interface DeviceAccess {
+  readonly heartbeatIntervalMs: number;
+  /** Whether the groups of every device have been looked up, so that a release's targets are known. */
+  readonly hasSeenAll: boolean;
+  enqueue(id: string): void;
+  view(id: string): DeviceView | undefined;
+  /** Bypasses the caches. @throws {FleetError} if the device or its groups cannot be read */
+  readView(id: string): Promise<DeviceView | undefined>;
+}
 
 /** Reconciles releases, by name. */
 export class Releases {
-  readonly rollouts: Rollouts;
+  readonly rollouts: Rollouts<AgentRelease>;
   readonly #context: OperatorContext;
-  readonly #history: ReleaseHistory | undefined;
+  readonly #history: RolloutHistory;
+  readonly #recordChange: Recorder;
   readonly #devices: () => DeviceAccess;
   readonly #queue: Queue;
   readonly #status: StatusWriter<"AgentRelease">;
   readonly #stored: RecentReads<AgentRelease | null>;
 
-  constructor(context: OperatorContext, devices: () => DeviceAccess, history?: ReleaseHistory) {
-    const { clock, fleet, inform, queue, store } = this.#context = context;
-    this.#history = history;
+  constructor(context: OperatorContext, devices: () => DeviceAccess) {
+    const { clock, fleet, inform, queue, store, time } = this.#context = context;
     this.#devices = devices;
     this.#queue = queue("release", (name) => this.reconcile(name));
     this.#status = new StatusWriter("AgentRelease", context, (written) => fleet.putRelease(written));
@@ -49,12 +63,32 @@ export class Releases {
       onPut: (entry) => this.#onChange(entry.key, entry),
       onDelete: (name) => this.#onChange(name, {}),
     });
-    this.rollouts = new Rollouts(context, devices, (name) => this.#queue.add(name));
+    this.rollouts = new Rollouts(context, {
+      bucket: BUCKETS.releaseRollout,
+      index: fleet.rollouts,
+      change: releaseChange,
+      read: (name) => store.get("AgentRelease", name),
+      hasTargets: (release) => !fleet.targetsOf(release).next().done,
+      reach: (name) => fleet.devicesIn(fleet.release(name)?.spec.allowedGroups ?? []),
+      target: (name, id) => targetOf(name, devices().view(id)),
+      readTarget: async (name, id) => targetOf(name, await devices().readView(id)),
+      heartbeatIntervalMs: () => devices().heartbeatIntervalMs,
+      enqueue: (name) => this.#queue.add(name),
+      enqueueDevice: (id) => devices().enqueue(id),
+    });
+    this.#history = new RolloutHistory(context, {
+      names: () => fleet.releaseNames(),
+      resource: (name) => fleet.unreadableReleases.has(name) ? "unreadable" : fleet.release(name),
+      hasTargets: (name) => fleet.counts.of(name).count("targets") > 0,
+      snapshots: (names) =>
+        releaseSnapshots(names.flatMap((name) => fleet.release(name) ?? []), fleet.counts.devices, time.nowMs()),
+    });
+    this.#recordChange = recorder(context, "change");
   }
 
   enqueue(name: string): void {
     this.#queue.add(name);
-    this.#history?.onCounts(name);
+    this.#history.onCounts(name);
   }
 
   /**
@@ -86,17 +120,18 @@ export class Releases {
     const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
     if (waitMs > 0) return waitMs;
     const isPlacing = this.#isPlacing(release);
+    const tally = fleet.counts.of(name);
     const status = nextReleaseStatus(release.status, {
       nowMs: time.nowMs(),
       generation: release.metadata.generation,
       spec: release.spec,
       counts: fleet.counts.countsOf(name),
-      due: fleet.counts.dueOf(name),
-      awaitingUpdater: fleet.counts.awaitingUpdaterOf(name),
+      due: tally.count("due"),
+      awaitingUpdater: tally.count("awaitingUpdater"),
       updaters: fleet.counts.updatersOf(name),
-      ties: fleet.counts.tiesOf(name),
-      downloadedBytes: fleet.counts.downloadedBytesOf(name),
-      latestError: fleet.counts.latestErrorOf(name),
+      ties: tally.count("ties"),
+      downloadedBytes: tally.count("downloadedBytes"),
+      latestError: tally.latestError,
       rollout: rolloutSummary(rollout),
       isPlacing,
     });
@@ -116,7 +151,7 @@ export class Releases {
     const { metadata: { generation, name }, spec, status } = release;
     const counts = fleet.counts.countsOf(name);
     const { targets } = counts;
-    if (awaited({ spec, counts, due: fleet.counts.dueOf(name) }) > 0) return false;
+    if (awaited({ spec, counts, due: fleet.counts.of(name).count("due") }) > 0) return false;
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
@@ -131,9 +166,22 @@ export class Releases {
     });
   }
 
+  /** Records the changes that no client has recorded. */
+  #beforeChange(name: string, after: AgentRelease | null): void {
+    const { fleet, time } = this.#context;
+    const before = fleet.release(name) ?? null;
+    if (after !== null && isSameSpec(before, after)) return;
+    this.#history.beforeChange(name);
+    // A starting operator sees every release for the first time, but only an unhandled spec is a change.
+    if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
+    for (const record of changeRecords(before, after, time.nowMs())) {
+      this.#recordChange(releaseChangeKey(record), record);
+    }
+  }
+
   #onChange(name: string, { resource, problem }: Partial<StoreEntry<"AgentRelease">>): void {
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
-    if (problem === undefined) this.#history?.beforeChange(name, resource ?? null);
+    if (problem === undefined) this.#beforeChange(name, resource ?? null);
     const before = fleet.release(name);
     const wasUnreadable = fleet.unreadableReleases.has(name);
     if (resource === undefined) {

@@ -71,7 +71,7 @@ Deno.test("a selector that is not understood is said", () => {
 
 for (const length of [DETAIL_MAX_CHARS - 5, DETAIL_MAX_CHARS - 4, DETAIL_MAX_CHARS - 3]) {
   Deno.test(`the latest error names its device and is bounded (${length} characters)`, () => {
-    const latestError = { deviceId: "d1", error: "x".repeat(length), at: "" };
+    const latestError = { deviceId: "d1", error: "x".repeat(length), atMs: 0 };
     const status = nextReleaseStatus(undefined, facts({ failed: 1 }, { latestError }));
     assertEquals(status.lastError?.length, Math.min(DETAIL_MAX_CHARS, length + 4));
     assertEquals(agentReleaseStatus(status, ""), status);

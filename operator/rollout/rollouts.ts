@@ -1,5 +1,5 @@
 /**
- * Keeps each release's rollout record, which says which devices may get an attempt.
+ * Keeps each resource's rollout record, which says which devices may get an attempt.
  *
  * Operators agree because they change the record by compare-and-set. A step is first computed from the caches. If it
  * would change the record, it is computed again from fresh reads of the devices that the change depends on, so a lagging
@@ -7,19 +7,26 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { BUCKETS } from "../../contracts/buckets.ts";
+import type { BucketName } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
-import type { DeviceView } from "../../fleet/rollout/canaries.ts";
-import { currentRollout, isRolloutOf, nextRollout, type RolloutFacts } from "../../fleet/rollout/rollout.ts";
+import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import {
+  type Change,
+  currentRollout,
+  isRolloutOf,
+  nextRollout,
+  type RolloutFacts,
+} from "../../fleet/rollout/rollout.ts";
+import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import { isCanary } from "../../fleet/tasks/targets.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
@@ -27,23 +34,36 @@ import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
 
-/** How long one read of a release is reused for the attempts of all devices, in ms. */
+/** How long one read of a resource is reused for the attempts of all devices, in ms. */
 export const RELEASE_REREAD_MS = 1_000;
 /** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
 
-/** What releases need from the device controller. A view is undefined if the device has no resource. */
-export interface DeviceAccess {
-  readonly heartbeatIntervalMs: number;
-  /** Whether the groups of every device have been looked up, so that a release's targets are known. */
-  readonly hasSeenAll: boolean;
-  enqueue(id: string): void;
-  view(id: string): DeviceView | undefined;
+/** What a kind of resource supplies to be rolled out. `name` is that of a resource. */
+export interface RolloutKind<R extends Resource> {
+  /** Holds the records, by name. */
+  readonly bucket: BucketName;
+  readonly index: RolloutIndex;
+  change(resource: R): Change;
+  /** Bypasses the caches. */
+  read(name: string): Promise<R | null>;
+  hasTargets(resource: R): boolean;
+  /** Every device that may be a target. */
+  reach(name: string): Iterable<string>;
+  /** Undefined if the device is not a target. */
+  target(name: string, deviceId: string): Target | undefined;
   /** Bypasses the caches. @throws {FleetError} if the device or its groups cannot be read */
-  readView(id: string): Promise<DeviceView | undefined>;
+  readTarget(name: string, deviceId: string): Promise<Target | undefined>;
+  heartbeatIntervalMs(): number;
+  /** Asks for a call of {@link Rollouts.step}. */
+  enqueue(name: string): void;
+  /** The device's gate may have changed. */
+  enqueueDevice(id: string): void;
 }
+
+type Resource = ResourceOf[ResourceKind];
 
 interface Stored {
   /** Undefined if it is missing or malformed. Either way it is rebuilt. */
@@ -51,13 +71,12 @@ interface Stored {
   readonly revision: number | null;
 }
 
-/** Fresh views by device id; `unreadable` if a person must fix the device's resource or groups. */
-type FreshViews = ReadonlyMap<string, DeviceView | "unreadable" | undefined>;
+/** Fresh reads by device id; `unreadable` if a person must fix the device's resource or groups. */
+type FreshTargets = ReadonlyMap<string, Target | "unreadable" | undefined>;
 
-export class Rollouts {
+export class Rollouts<R extends Resource> {
   readonly #context: OperatorContext;
-  readonly #devices: () => DeviceAccess;
-  readonly #enqueue: (name: string) => void;
+  readonly #kind: RolloutKind<R>;
   /** Filled only by {@link step}, one call at a time, so an older record never replaces a newer one. */
   readonly #stored = new Map<string, Stored>();
   readonly #outdated = new Set<string>();
@@ -65,31 +84,30 @@ export class Rollouts {
   readonly #steps = new Map<string, { readonly generation: number; readonly nextMs: number }>();
   readonly #recent: RecentReads<BusEntry | null>;
 
-  constructor(context: OperatorContext, devices: () => DeviceAccess, enqueue: (name: string) => void) {
+  constructor(context: OperatorContext, kind: RolloutKind<R>) {
     const { bucket, clock, inform, malformed } = this.#context = context;
-    this.#devices = devices;
-    this.#enqueue = enqueue;
+    this.#kind = kind;
     this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
     const onRevision = (key: string, revision: number | null) => {
-      if (malformed.decodeKey(BUCKETS.releaseRollout, key, resourceName) !== undefined) this.#isAt(key, revision);
+      if (malformed.decodeKey(kind.bucket, key, resourceName) !== undefined) this.#isAt(key, revision);
     };
-    inform(bucketSource(BUCKETS.releaseRollout, () => bucket(BUCKETS.releaseRollout), ">"), {
+    inform(bucketSource(kind.bucket, () => bucket(kind.bucket), ">"), {
       cachedKeys: () => new Set(this.#stored.keys()),
       onPut: ({ key, revision }) => onRevision(key, revision),
       onDelete: (key) => onRevision(key, null),
     });
   }
 
-  /** Undefined until this identity of the release has a record. */
-  of(release: AgentRelease): RolloutRecord | undefined {
-    const record = this.#stored.get(release.metadata.name)?.record;
-    return record !== undefined && isRolloutOf(release, record) ? record : undefined;
+  /** Undefined until this identity of the resource has a record. */
+  of(resource: R): RolloutRecord | undefined {
+    const record = this.#stored.get(resource.metadata.name)?.record;
+    return record !== undefined && isRolloutOf(this.#kind.change(resource), record) ? record : undefined;
   }
 
   /** Whether the record reflects this spec, including an acknowledged hold. */
-  hasProcessed(release: AgentRelease): boolean {
-    const { generation, name } = release.metadata;
-    return this.#steps.get(name)?.generation === generation && this.of(release) !== undefined;
+  hasProcessed(resource: R): boolean {
+    const { generation, name } = resource.metadata;
+    return this.#steps.get(name)?.generation === generation && this.of(resource) !== undefined;
   }
 
   /** Checks the cached record against the bucket. Unless `isStrict`, a read of the last second will do. */
@@ -99,129 +117,128 @@ export class Rollouts {
   }
 
   /** Advances the rollout. @returns the delay in ms before the next step, or null if an event must come first */
-  async step(release: AgentRelease): Promise<number | null> {
+  async step(resource: R): Promise<number | null> {
     const { clock, statusWriteIntervalMs } = this.#context;
-    const { name } = release.metadata;
+    const { name } = resource.metadata;
     const stored = await this.#load(name);
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
-    if (waitMs > 0 && this.hasProcessed(release)) return waitMs;
-    const next = await this.#decide(release, stored.record);
-    if (!sameJson(next, stored.record) && !await this.#write(release, next, stored.revision)) return LOST_RACE_PAUSE_MS;
+    if (waitMs > 0 && this.hasProcessed(resource)) return waitMs;
+    const next = await this.#decide(resource, stored.record);
+    if (!sameJson(next, stored.record) && !await this.#write(resource, next, stored.revision)) {
+      return LOST_RACE_PAUSE_MS;
+    }
     // Routine heartbeats are not events, so the devices that the rollout waits for are polled.
     const isPolling = next.members.length + next.inFlight.length > 0 || next.hold?.reason === "NoCanaryOnline";
     const pauseMs = isPolling ? Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS) : ROLLOUT_STEP_MS;
-    this.#steps.set(name, { generation: release.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
+    this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
     return isPolling ? pauseMs : null;
   }
 
-  /** Deletes the record of a release that is gone. */
+  /** Deletes the record of a resource that is gone. */
   async remove(name: string): Promise<void> {
-    const { bucket, store } = this.#context;
     this.#stored.delete(name);
     this.#outdated.delete(name);
     this.#steps.delete(name);
     const entry = await this.#get(name);
-    // The release may be too new for our cache.
-    if (entry === null || await store.get("AgentRelease", name) !== null) return;
-    await (await bucket(BUCKETS.releaseRollout)).delete(name, entry.revision);
+    // The resource may be too new for our cache.
+    if (entry === null || await this.#kind.read(name) !== null) return;
+    await (await this.#bucket()).delete(name, entry.revision);
   }
 
-  async #decide(release: AgentRelease, stored: RolloutRecord | undefined): Promise<RolloutRecord> {
+  async #decide(resource: R, stored: RolloutRecord | undefined): Promise<RolloutRecord> {
     const { fleet, time } = this.#context;
-    const record = currentRollout(release, stored, time.nowMs());
-    const isDeciding = record.rule === "Undecided" && !release.spec.paused &&
-      (record.hold !== undefined || !fleet.targetsOf(release).next().done);
-    const guess = nextRollout(
-      record,
-      this.#facts(release, new Map(), isDeciding ? fleet.rollouts.canaries : undefined),
-    );
+    const { name } = resource.metadata;
+    const change = this.#kind.change(resource);
+    const record = currentRollout(change, stored, time.nowMs());
+    const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
+      (record.hold !== undefined || this.#kind.hasTargets(resource));
+    const guess = nextRollout(record, this.#facts(resource, new Map(), isDeciding ? fleet.canaries : undefined));
     if (sameJson(guess, stored)) return guess;
-    const canaries = isDeciding ? await this.#possibleCanaries(release, record) : undefined;
+    const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : undefined;
     const leaving = new Set(record.inFlight).difference(new Set(guess.inFlight));
-    const fresh = await this.#readViews(
-      new Set([...canaries ?? [], ...record.members.map(({ id }) => id), ...leaving]),
-    );
+    const decisive = new Set([...canaries ?? [], ...record.members.map(({ id }) => id), ...leaving]);
+    const fresh = await this.#readTargets(name, decisive);
     const uncounted = record.inFlight.filter((id) => {
-      const view = fresh.get(id);
+      const target = fresh.get(id);
       return !fresh.has(id) ||
-        (typeof view === "object" && view.reportRevision !== this.#devices().view(id)?.reportRevision);
+        (typeof target === "object" && target.reportRevision !== this.#kind.target(name, id)?.reportRevision);
     });
-    return nextRollout(record, { ...this.#facts(release, fresh, canaries), uncounted: new Set(uncounted) });
+    return nextRollout(record, { ...this.#facts(resource, fresh, canaries), uncounted: new Set(uncounted) });
   }
 
-  #facts({ metadata: { name }, spec }: AgentRelease, fresh: FreshViews, canaries?: Iterable<string>): RolloutFacts {
-    const { fleet, fleet: { rollouts: index }, time } = this.#context;
-    const devices = this.#devices();
-    const view = (id: string) => {
-      const found = fresh.has(id) ? fresh.get(id) : devices.view(id);
-      return found !== "unreadable" && found?.status.desiredRelease === name ? found : undefined;
+  #facts(resource: R, fresh: FreshTargets, canaries?: Iterable<string>): RolloutFacts {
+    const { fleet, time } = this.#context;
+    const { name } = resource.metadata;
+    const kind = this.#kind;
+    const target = (id: string) => {
+      const found = fresh.has(id) ? fresh.get(id) : kind.target(name, id);
+      return found === "unreadable" ? undefined : found;
     };
     // An unreadable canary may be a target, so it counts as one that is offline.
-    const candidates = canaries && [...canaries].map((id) => [id, view(id)] as const)
+    const candidates = canaries && [...canaries].map((id) => [id, target(id)] as const)
       .filter(([id, found]) => found?.hasCanaryLabel ?? fresh.get(id) === "unreadable");
     return {
       nowMs: time.nowMs(),
-      spec,
+      change: kind.change(resource),
       // Half an interval less, so that jitter does not add a heartbeat.
-      defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * devices.heartbeatIntervalMs,
+      defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * kind.heartbeatIntervalMs(),
       candidates: candidates && new Map(candidates),
-      view,
+      target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
-      results: (identities, sinceMs) => index.results(name, identities, sinceMs),
+      results: (identities, sinceMs) => kind.index.results(name, identities, sinceMs),
       uncounted: new Set(),
-      upgrading: index.online(name, "Upgrading"),
-      queued: index.online(name, "Queued"),
+      underWay: kind.index.inLine(name, "underWay"),
+      queued: kind.index.inLine(name, "queued"),
     };
   }
 
-  /** Includes a device that was labeled just before the release was applied, which the watch may not have reported. */
-  async #possibleCanaries({ metadata }: AgentRelease, { hold }: RolloutRecord): Promise<ReadonlySet<string>> {
+  /** Includes a device that was labeled just before the resource was applied, which the watch may not have reported. */
+  async #possibleCanaries({ metadata }: R, { hold }: RolloutRecord): Promise<ReadonlySet<string>> {
     const { fleet, store } = this.#context;
-    const ids = new Set(fleet.rollouts.canaries);
+    const ids = new Set(fleet.canaries);
     // On Kubernetes this lists the fleet, so a rollout that is already held waits for the watch instead.
     if (hold !== undefined) return ids;
     const span = { since: fleet.watchedVersion, notOlderThan: metadata.resourceVersion };
     await store.changes("Device", { ...span, cachedVersions: () => fleet.deviceVersions() }, (event) => {
-      if (event.kind !== "put") return;
-      const { name, labels = {} } = event.resource.metadata;
-      if (isCanary({ labels })) ids.add(name);
+      if (event.kind === "put" && isCanary(event.resource.metadata)) ids.add(event.resource.metadata.name);
     });
     return ids;
   }
 
-  async #readViews(ids: ReadonlySet<string>): Promise<FreshViews> {
-    const views = new Map<string, DeviceView | "unreadable" | undefined>();
+  async #readTargets(name: string, ids: ReadonlySet<string>): Promise<FreshTargets> {
+    const targets = new Map<string, Target | "unreadable" | undefined>();
     const unread = ids.values();
     const readOn = async () => {
       for (const id of unread) {
         try {
-          views.set(id, await this.#devices().readView(id));
+          targets.set(id, await this.#kind.readTarget(name, id));
         } catch (error) {
           if (!isFleetError(error) || !["E_STORE_MALFORMED", "E_GROUPS_MALFORMED"].includes(error.code)) throw error;
-          views.set(id, "unreadable");
+          targets.set(id, "unreadable");
         }
       }
     };
     await Promise.all(Array.from({ length: RECONCILE_CONCURRENCY }, readOn));
-    return views;
+    return targets;
   }
 
-  async #write(release: AgentRelease, record: RolloutRecord, revision: number | null): Promise<boolean> {
-    const { bucket, log, store } = this.#context;
-    const { name } = release.metadata;
+  async #write(resource: R, record: RolloutRecord, revision: number | null): Promise<boolean> {
+    const { log } = this.#context;
+    const { name } = resource.metadata;
     // An operator with an old spec would replace the record of the new one.
-    if (!isSameSpec(release, await store.get("AgentRelease", name))) return false;
+    if (!isSameSpec(resource, await this.#kind.read(name))) return false;
     // Whatever the outcome, the next step reads the record again.
     this.#outdated.add(name);
-    const result = await compareAndSet(await bucket(BUCKETS.releaseRollout), name, documentBytes(record), revision);
+    const result = await compareAndSet(await this.#bucket(), name, documentBytes(record), revision);
     if (!result.ok && !wasObserved(result)) return false;
     const { hold, openedAt, rule } = record;
-    const before = this.of(release);
+    const { noun } = this.#kind.change(resource);
+    const before = this.of(resource);
     if (hold !== undefined) {
       if (hold.id !== before?.hold?.id) {
-        log.warn("release held", { release: name, reason: hold.reason, detail: hold.message });
+        log.warn(`${noun} held`, { [noun]: name, reason: hold.reason, detail: hold.message });
       }
-    } else if (openedAt !== before?.openedAt) log.info("release open to all targets", { release: name, rule });
+    } else if (openedAt !== before?.openedAt) log.info(`${noun} open to all targets`, { [noun]: name, rule });
     // Observe mode carries on as if it had written the record, to show the attempts that would follow.
     this.#cache(name, { record, revision: result.ok ? result.revision : revision });
     return true;
@@ -237,13 +254,12 @@ export class Rollouts {
     const revision = entry?.revision ?? null;
     if (known?.revision === revision) return known;
     const { value, problem } = tryDecode(() => entry && decodeBytes(rolloutRecord, entry.value, ROLLOUT_MAX_BYTES));
-    this.#context.malformed.report(BUCKETS.releaseRollout, name, problem);
+    this.#context.malformed.report(this.#kind.bucket, name, problem);
     return this.#cache(name, { record: value ?? undefined, revision });
   }
 
   /** Also enqueues the devices whose gate may have changed. */
   #cache(name: string, stored: Stored): Stored {
-    const { fleet } = this.#context;
     const [before, after] = [this.#stored.get(name)?.record, stored.record];
     this.#stored.set(name, stored);
     this.#recent.forget(name);
@@ -251,11 +267,9 @@ export class Rollouts {
     const affected = [
       new Set(before?.inFlight).symmetricDifference(new Set(after.inFlight)),
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
-      before && stageOf(before) === stageOf(after)
-        ? []
-        : fleet.devicesIn(fleet.release(name)?.spec.allowedGroups ?? []),
+      before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
     ];
-    for (const ids of affected) for (const id of ids) this.#devices().enqueue(id);
+    for (const ids of affected) for (const id of ids) this.#kind.enqueueDevice(id);
     return stored;
   }
 
@@ -263,12 +277,16 @@ export class Rollouts {
   #isAt(name: string, revision: number | null): boolean {
     if ((this.#stored.get(name)?.revision ?? null) === revision) return true;
     this.#outdated.add(name);
-    this.#enqueue(name);
+    this.#kind.enqueue(name);
     return false;
   }
 
   async #get(name: string): Promise<BusEntry | null> {
-    return await (await this.#context.bucket(BUCKETS.releaseRollout)).get(name);
+    return await (await this.#bucket()).get(name);
+  }
+
+  #bucket(): Promise<KvBucket> {
+    return this.#context.bucket(this.#kind.bucket);
   }
 }
 

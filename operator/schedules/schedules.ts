@@ -7,6 +7,10 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
+import { tickKey } from "../../contracts/history.ts";
+import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/limits.ts";
+import { tickRecords } from "../../fleet/schedules/history.ts";
+import type { Recorder } from "../rollout/history.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { pastTicksIn, readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
@@ -24,6 +28,8 @@ export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSet
   readonly time: Pick<OperatorContext["time"], "nowMs">;
   /** Without it, a schedule's status is all that is known about its ticks. */
   readonly bucket?: OperatorContext["bucket"];
+  /** Copies each tick from a schedule's status to the history. */
+  readonly record?: Recorder;
 }
 
 export class Schedules {
@@ -68,9 +74,17 @@ export class Schedules {
     else {
       this.#schedules.set(name, schedule);
       this.#names.set(schedule.metadata.uid, name);
+      this.#recordTicks(schedule);
     }
     const isSameSpec = before?.uid === schedule?.metadata.uid && before?.generation === schedule?.metadata.generation;
     this.#queue.addAfter(name, isSameSpec ? this.#options.foreignWriteSettleMs : 0);
+  }
+
+  #recordTicks(schedule: TaskSchedule): void {
+    const { record, time } = this.#options;
+    for (const tick of tickRecords(schedule)) {
+      if (time.nowMs() - Date.parse(tick.dueAt) <= TASK_HISTORY_MAX_AGE_S * 1_000) record?.(tickKey(tick), tick);
+    }
   }
 
   #onRun(name: string, run: TaskRun | undefined): void {

@@ -4,11 +4,10 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes, runKey } from "../../contracts/buckets.ts";
-import { decodeBytes } from "../../contracts/codec.ts";
+import { BUCKETS, runKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
-import { Outcomes } from "../../fleet/rollout/outcomes.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
 import {
   deletedUnplanned,
   deletedWhileRunning,
@@ -18,8 +17,7 @@ import {
 } from "../../fleet/tasks/history.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
-import { documentBytes, tryDecode } from "../runtime/documents.ts";
-import { wasObserved } from "../runtime/observe.ts";
+import { type StoredRecord, storedRecord, writeRecord } from "../rollout/history.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";
@@ -37,7 +35,7 @@ export class RunHistory {
   }
 
   async has(runId: string): Promise<boolean> {
-    return await this.#read(runId) !== null;
+    return await this.#read(runId) !== undefined;
   }
 
   forget(runId: string): void {
@@ -64,15 +62,15 @@ export class RunHistory {
    */
   async ofGoneRun(runId: string): Promise<TaskHistoryRecord | null> {
     const stored = await this.#read(runId);
-    if (stored !== null) return stored.record;
+    if (stored !== undefined) return stored.value ?? null;
     const run = this.#context.runs.goneRun(runId);
     const ended = run === undefined ? null : historyRecord(run);
     if (ended !== null) return ended;
     const deletedAtMs = this.#context.time.nowMs();
     const counted = await this.#count(runId, deletedAtMs);
     if (counted === null) return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
-    const { manifest, outcomes, progress: { counts, lastError } } = counted;
-    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError }), outcomes);
+    const { manifest, tally, progress: { counts, lastError } } = counted;
+    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError }), tally);
   }
 
   /** Counts the results that arrived before `endMs` and the deadline. @returns null if the run has no readable plan */
@@ -83,8 +81,8 @@ export class RunHistory {
     });
     if (plan === null) return null;
     const { manifest } = plan;
-    const outcomes = new Outcomes();
-    const progress = new RunProgress(plan, outcomes);
+    const tally = new Tally();
+    const progress = new RunProgress(plan, tally);
     for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
     await new RunResults(this.#context, {
       runId,
@@ -92,7 +90,7 @@ export class RunHistory {
       lateFromMs: Math.min(endMs, Date.parse(manifest.expiresAt)),
       onResult: (deviceId, result, receivedAtMs) => progress.take(deviceId, result, receivedAtMs),
     }).list();
-    return { manifest, outcomes, progress };
+    return { manifest, tally, progress };
   }
 
   /** Adds the reasons and the curve. They are read once, because the statuses expire long before the record. */
@@ -100,32 +98,24 @@ export class RunHistory {
     if (record.progress !== undefined) return record;
     if (stored?.reason === record.reason) return { ...stored, ...record };
     const counted = await this.#count(record.runId, Date.parse(record.completedAt));
-    return counted === null ? record : withOutcomes(record, counted.outcomes);
+    return counted === null ? record : withOutcomes(record, counted.tally);
   }
 
   /** @returns false after a conflict */
   async #replace(record: TaskHistoryRecord): Promise<boolean> {
-    const { bucket, log } = this.#context;
     const { runId } = record;
     // Read first: a starting operator reconciles every ended run, and most already have their record.
     const stored = await this.#read(runId);
-    if (stored?.record === null) {
-      log.state(`history ${runId}`, "the history record of a run is malformed", { uid: runId }, "warn");
+    if (stored?.problem !== undefined) {
+      this.#context.log.state(`history ${runId}`, "the history record of a run is malformed", { uid: runId }, "warn");
       return true;
     }
-    if (stored !== null && !isNewerRecord(record, stored.record)) return true;
-    const bytes = documentBytes(await this.#detailed(record, stored?.record));
-    const written = await (await bucket(BUCKETS.taskHistory)).update(runKey(runId), bytes, stored?.revision ?? 0);
-    return written.ok || wasObserved(written);
+    if (stored !== undefined && !isNewerRecord(record, stored.value)) return true;
+    return await writeRecord(this.#context, runKey(runId), await this.#detailed(record, stored?.value), stored);
   }
 
-  /** `record` is null for a malformed document. */
-  async #read(runId: string): Promise<{ revision: number; record: TaskHistoryRecord | null } | null> {
+  async #read(runId: string): Promise<StoredRecord<TaskHistoryRecord> | undefined> {
     const entry = await (await this.#context.bucket(BUCKETS.taskHistory)).get(runKey(runId));
-    if (entry === null) return null;
-    const { value } = tryDecode(() =>
-      decodeBytes(taskHistoryRecord, entry.value, documentMaxBytes(BUCKETS.taskHistory))
-    );
-    return { revision: entry.revision, record: value ?? null };
+    return entry === null ? undefined : storedRecord(taskHistoryRecord, entry);
   }
 }

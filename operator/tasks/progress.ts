@@ -6,7 +6,7 @@
 import { runFilter } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { TaskPlan } from "../../fleet/fleet_access.ts";
-import type { Outcomes } from "../../fleet/rollout/outcomes.ts";
+import type { Tally } from "../../fleet/rollout/tally.ts";
 import { Timeline } from "../../fleet/rollout/timeline.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
@@ -115,7 +115,7 @@ interface RunError {
  */
 export class RunProgress {
   readonly #plan: TaskPlan;
-  readonly #outcomes: Outcomes | undefined;
+  readonly #tally: Tally | undefined;
   /** Canaries first, then the others. */
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
@@ -127,9 +127,9 @@ export class RunProgress {
   #latestError: RunError | null = null;
   #lastResultMs = 0;
 
-  /** @param outcomes Receives each result that counts */
-  constructor(plan: TaskPlan, outcomes?: Outcomes) {
-    this.#outcomes = outcomes;
+  /** @param tally Receives each result that counts */
+  constructor(plan: TaskPlan, tally?: Tally) {
+    this.#tally = tally;
     this.#plan = plan;
     for (const id of plan.canaries) this.#index.set(id, this.#index.size);
     for (const id of plan.others) this.#index.set(id, this.#index.size);
@@ -175,7 +175,7 @@ export class RunProgress {
     this.#trackReboot(deviceId, result.kind === "accepted" && result.isRebooting ? receivedAtMs : undefined);
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;
     this.#lastResultMs = Math.max(this.#lastResultMs, receivedAtMs);
-    this.#outcomes?.add(deviceId, { ...result, atMs: receivedAtMs });
+    this.#tally?.add(deviceId, { outcome: { ...result, atMs: receivedAtMs } });
     if (result.kind !== "failed") return;
     const error = { deviceId, error: result.error, receivedAtMs };
     if (this.#latestError === null || isLater(error, this.#latestError)) this.#latestError = error;

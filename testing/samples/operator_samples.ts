@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { AgentRelease, AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
 import type { FleetDeployment, FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
@@ -67,4 +68,10 @@ export function deployment(changes: Partial<FleetDeploymentSpec> & { readonly na
       ...spec,
     },
   };
+}
+
+/** A device in the group `edge`. */
+export function deviceWith(name: string, status: DeviceStatus): Device {
+  const { metadata } = release({ name });
+  return { apiVersion: API_VERSION, kind: "Device", metadata, spec: { groups: ["edge"] }, status };
 }

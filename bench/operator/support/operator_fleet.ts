@@ -86,7 +86,10 @@ export class OperatorFleet {
       time: { nowMs: () => this.#nowMs, watchedSinceMs: START_MS },
       statusWriteIntervalMs: 0,
       queue: (what) => {
-        const add = (key: string) => what === "device" ? this.#again.push(key) : this.#releasesAgain.add(key);
+        const add = (key: string) => {
+          if (what === "device") this.#again.push(key);
+          if (what === "release") this.#releasesAgain.add(key);
+        };
         return { add, addAfter: add };
       },
     });

@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
+import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
 import {
   BUCKET_FULL_PERCENT,
@@ -13,7 +14,6 @@ import {
   RELEASE_FAILING_PERCENT,
   RELEASE_STUCK_AFTER_MS,
 } from "../../../fleet/status/rollout_findings.ts";
-import { URGENT_DEVICES_MIN } from "../../../fleet/status/tally.ts";
 import { REBOOTS_OVERDUE_URGENT_MIN, SCHEDULE_LATE_AFTER_MS } from "../../../fleet/status/task_findings.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { DEPLOY, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";

@@ -30,6 +30,8 @@ export class ModelDevice {
   /** Whether it puts off every attempt, as with a full disk. */
   defers = false;
   failure: FailureClass | undefined;
+  /** It starts this version, which never gets ready, and rolls back. */
+  rollsBack: string | undefined;
   upgradeS = 1;
   version = "1.0.0";
   startedAtMs = 0;
@@ -81,6 +83,18 @@ export class ModelDevice {
     this.running = undefined;
     if (this.failure !== undefined) {
       return this.#report(attempt, "failed", { failureClass: this.failure, error: "bad" });
+    }
+    if (attempt.targetVersion === this.rollsBack) {
+      const transitions = ["rolling-back", "failed"].map((phase) => ({
+        phase,
+        at: new Date(this.startedAtMs).toISOString(),
+      }));
+      return this.#report(attempt, "failed", {
+        failureClass: "version",
+        reason: "NeverReady",
+        error: "bad",
+        transitions,
+      });
     }
     this.version = attempt.targetVersion;
     this.restart();

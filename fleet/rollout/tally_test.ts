@@ -1,12 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
 import { failureReasons, progressCurve } from "../../contracts/history.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
-import { Outcomes } from "./outcomes.ts";
+import { Tally } from "./tally.ts";
 
-function succeededAt(seconds: readonly number[]): Outcomes {
-  const outcomes = new Outcomes();
-  seconds.forEach((second, index) => outcomes.add(`d${index}`, { kind: "succeeded", atMs: second * 1_000 }));
-  return outcomes;
+function succeededAt(seconds: readonly number[]): Tally {
+  const tally = new Tally();
+  seconds.forEach((second, index) => tally.add(`d${index}`, { outcome: { kind: "succeeded", atMs: second * 1_000 } }));
+  return tally;
 }
 
 const upTo = (length: number) => Array.from({ length }, (_, index) => index + 1);
@@ -27,12 +27,14 @@ Deno.test("a straggler does not flatten the curve, and earlier results count fro
 });
 
 Deno.test("reasons are bounded, most frequent first, and can be taken back", () => {
-  const outcomes = new Outcomes();
-  const failure = (reason: string) => ({ kind: "failed", atMs: 0, reason, error: "x".repeat(1_000) } as const);
-  for (const index of upTo(HISTORY_REASONS_MAX)) outcomes.add(`d${index}`, failure(`Rare${index}`));
-  for (const id of ["c", "a", "b"]) outcomes.add(id, failure("Usual"));
-  outcomes.add("a", failure("Usual"), -1);
-  const [first, second, ...rest] = failureReasons(outcomes.reasons(7), "");
+  const tally = new Tally();
+  const failure = (
+    reason: string,
+  ) => ({ outcome: { kind: "failed", atMs: 0, reason, error: "x".repeat(1_000) } } as const);
+  for (const index of upTo(HISTORY_REASONS_MAX)) tally.add(`d${index}`, failure(`Rare${index}`));
+  for (const id of ["c", "a", "b"]) tally.add(id, failure("Usual"));
+  tally.add("a", failure("Usual"), -1);
+  const [first, second, ...rest] = failureReasons(tally.reasons(7), "");
   assertEquals(first, { reason: "NoResultInTime", devices: 7 });
   assertEquals([second?.devices, second?.deviceId, second?.error?.length], [2, "b", HISTORY_ERROR_MAX_CHARS]);
   assertEquals(rest.length, HISTORY_REASONS_MAX - 2);

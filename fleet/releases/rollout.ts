@@ -1,0 +1,127 @@
+/**
+ * A release and its devices in the terms of `fleet/rollout`.
+ *
+ * @module
+ */
+import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
+import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { isRefusal } from "../conditions.ts";
+import { joined } from "../display/format.ts";
+import type { Target } from "../rollout/canaries.ts";
+import type { Change } from "../rollout/rollout.ts";
+import type { IndexEntry } from "../rollout/rollout_index.ts";
+import type { AttemptContent } from "./attempt.ts";
+import { failureOf } from "./release_counts.ts";
+
+/** Leaves out the URLs: renewing a signed one must not restart the canaries or release the brake. */
+export function rolloutIdentity({ artifacts, revision, version }: AgentReleaseSpec): string {
+  const binaries = artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
+  return canonicalDigest({ version, revision, binaries });
+}
+
+/** Every device's plan asks for the change, and its digests are costly. */
+const CHANGES = new WeakMap<AgentRelease, Change>();
+
+export function releaseChange(release: AgentRelease): Change {
+  const known = CHANGES.get(release);
+  if (known !== undefined) return known;
+  const { metadata, spec, spec: { artifacts, revision, version }, status } = release;
+  const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
+  const change: Change = {
+    noun: "release",
+    title: `version ${version}`,
+    uid: resourceIdentity(metadata).uid,
+    identity: rolloutIdentity(spec),
+    attempts: artifacts.map((artifact) => releaseIdentity({ version, revision, artifact })),
+    settings: spec,
+    summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
+  };
+  CHANGES.set(release, change);
+  return change;
+}
+
+/** Whether a target can start an upgrade now. */
+export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReason"> | undefined): boolean {
+  return status?.liveness === "Online" && status.desiredReason !== "OnHold";
+}
+
+/** What the operator knows about a device. */
+export interface DeviceView extends Pick<Target, "hasCanaryLabel" | "heartbeatAtMs" | "process" | "reportRevision"> {
+  /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
+  readonly status: DeviceStatus;
+}
+
+/** Undefined if the device is not a target of this release. */
+export function targetOf(release: string, view: DeviceView | undefined): Target | undefined {
+  if (view?.status.desiredRelease !== release) return undefined;
+  const { status, ...facts } = view;
+  const condition = (wanted: string) => status.conditions?.find(({ type }) => type === wanted);
+  const deferred = condition("UpgradeDeferred");
+  return {
+    ...facts,
+    ...stageOf(status),
+    slot: slotOf(status, deferred !== undefined),
+    isOnline: status.liveness === "Online",
+    // The reason of a device that is up to date does not show its hold.
+    isOnHold: condition("OnHold") !== undefined,
+    deferral: deferred && { reason: deferred.reason, sinceMs: Date.parse(deferred.lastTransitionTime) },
+  };
+}
+
+function stageOf(status: DeviceStatus): Pick<Target, "stage" | "problem"> {
+  const { desiredReason, step } = status;
+  if (desiredReason === "UpToDate") return { stage: "done" };
+  if (desiredReason === "Pending") return { stage: "due" };
+  if (desiredReason === "Upgrading") return { stage: "underWay" };
+  if (desiredReason === "Failed" || desiredReason === "RolledBack" || desiredReason === "Quarantined") {
+    const what = { Failed: "failed", RolledBack: "rolled back", Quarantined: "is quarantined" }[desiredReason];
+    const { error, reason } = failureOf(status) ?? {};
+    return { stage: "failed", problem: joined([what, error ?? reason], ": ") ?? what };
+  }
+  // A starting agent has not asked its updater yet, and only looks incapable.
+  if (desiredReason === "Paused" || step !== undefined) return { stage: "waiting" };
+  return { stage: "incapable", problem: `cannot be upgraded: ${desiredReason}` };
+}
+
+/** A device that puts its attempt off downloads nothing, perhaps for weeks, even if it has announced the attempt. */
+function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
+  if (!isAvailable(status)) return undefined;
+  const isDue = status.desiredReason === "Pending";
+  if (status.upgrade && !isTerminalPhase(status.upgrade.phase)) return isDue || !isDeferring ? "uses" : undefined;
+  return isDue && !isDeferring ? "wants" : undefined;
+}
+
+type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity"> & {
+  readonly receivedAtMs: number;
+};
+
+/** Undefined for a device without a release. */
+export function indexEntry(
+  status: DeviceStatus | undefined,
+  report: Report | null | undefined,
+): IndexEntry | undefined {
+  if (status?.desiredRelease === undefined) return undefined;
+  const reason = status.liveness === "Online" ? status.desiredReason : undefined;
+  const { failureClass, phase, receivedAtMs: atMs = 0, releaseIdentity: identity } = report ?? {};
+  const isToBlame = phase !== "complete" && failureClass === "version";
+  return {
+    rollout: status.desiredRelease,
+    line: reason === "Queued" ? "queued" : reason === "Upgrading" ? "underWay" : undefined,
+    ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
+  };
+}
+
+/**
+ * The same UUID until the spec changes or the device reports another attempt. If a hold withdraws an intent just as the
+ * device picks it up, and it is written again later, the device recognizes it and does not run it twice.
+ */
+export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
+  const { generation, uid } = resourceIdentity(metadata);
+  const hex = sha256Hex(
+    [uid, generation, attempt.releaseIdentity, attempt.deviceId, reportedId].join(),
+  );
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(12, 15)}-8${hex.slice(15, 18)}-${hex.slice(18, 30)}`;
+}

@@ -1,0 +1,235 @@
+/**
+ * The one counter of how a release, deployment or run is going on its devices. A kind says where each device stands, and
+ * statuses, metrics, findings and history all read the sums from here.
+ *
+ * A device's change costs the same in any fleet. No result depends on the order of events, so every operator and client
+ * gets the same one.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { type Device, DEVICE_ID_LABEL } from "../../contracts/device_resource.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
+import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/limits.ts";
+import { sameJson } from "../same_json.ts";
+import { addCount, Timeline } from "./timeline.ts";
+
+/** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */
+export const URGENT_DEVICES_MIN = 3;
+/** Percentage of the failed devices that must share a trait for it to be reported. */
+const TRAIT_FAILED_PERCENT = 80;
+/** Highest percentage of the successful devices that may have that trait too. */
+const TRAIT_SUCCEEDED_PERCENT = 30;
+/** Successful devices needed for that comparison. With fewer, any trait looks guilty. */
+const TRAIT_SUCCESSES_MIN = 10;
+
+/** How it ended on one device. `atMs` is the broker's time, or 0 if that is unknown. */
+export interface Outcome {
+  readonly kind: "succeeded" | "failed";
+  readonly atMs: number;
+  readonly reason?: string | undefined;
+  readonly error?: string | undefined;
+}
+
+/** Where one device stands. */
+export interface Standing<Count extends string = never> {
+  /** What it adds to the kind's own counts, such as 1 to that of its state. */
+  readonly counts?: Readonly<Partial<Record<Count, number>>>;
+  /** Undefined if it has not finished. */
+  readonly outcome?: Outcome | undefined;
+  /** Given if its architecture, system and labels are to be compared with those of the others. */
+  readonly device?: Device | undefined;
+}
+
+export interface LatestError {
+  readonly deviceId: string;
+  readonly error: string;
+  readonly atMs: number;
+}
+
+/** Something that most failed devices have and few successful ones do, with the number of devices that have it. */
+export interface CommonTrait {
+  /** Such as `architecture aarch64` or `label site=harbour`. */
+  readonly trait: string;
+  readonly failed: number;
+  readonly succeeded: number;
+  readonly unfinished: number;
+}
+
+export class Tally<Count extends string = never> {
+  readonly succeeded = new Timeline();
+  readonly failed = new Timeline();
+  readonly #counts = new Map<string, number>();
+  /** By reason, then by device. */
+  readonly #failures = new Map<string, Map<string, Outcome>>();
+  readonly #traits = {
+    failed: new Map<string, number>(),
+    succeeded: new Map<string, number>(),
+    unfinished: new Map<string, number>(),
+  };
+  #size = 0;
+  /** Undefined when it has to be searched for. */
+  #latestError: LatestError | null | undefined = null;
+
+  /** @param by -1 takes back a call with the same arguments */
+  add(deviceId: string, { counts, device, outcome }: Standing<Count>, by: 1 | -1 = 1): void {
+    this.#size += by;
+    for (const name in counts) addCount(this.#counts, name, by * (counts[name] ?? 0));
+    for (const trait of device ? traitsOf(device) : []) {
+      addCount(this.#traits[outcome?.kind ?? "unfinished"], trait, by);
+    }
+    if (outcome !== undefined) this[outcome.kind].add(outcome.atMs, by);
+    if (outcome?.kind === "failed") this.#addFailure(deviceId, outcome, by);
+  }
+
+  /** How many devices have been added. */
+  get size(): number {
+    return this.#size;
+  }
+
+  count(name: Count): number {
+    return this.#counts.get(name) ?? 0;
+  }
+
+  /** The counts that are not zero. */
+  get counts(): ReadonlyMap<string, number> {
+    return this.#counts;
+  }
+
+  get latestError(): LatestError | null {
+    // Searched for at most once per status write, not once per event.
+    if (this.#latestError === undefined) {
+      this.#latestError = this.#failures.values().flatMap((failures) => failures).reduce(laterError, null);
+    }
+    return this.#latestError;
+  }
+
+  /** @param timedOut Devices that count as failed because they reported no result in time */
+  reasons(timedOut = 0): FailureReason[] {
+    const reasons = Array.from(this.#failures, ([reason, failures]): FailureReason => {
+      const deviceId = failures.keys().reduce((a, b) => a < b ? a : b);
+      const error = failures.get(deviceId)?.error;
+      return defined({
+        reason,
+        devices: failures.size,
+        deviceId,
+        error: error && bounded(error, HISTORY_ERROR_MAX_CHARS),
+      });
+    });
+    if (timedOut > 0) reasons.push({ reason: "NoResultInTime", devices: timedOut });
+    reasons.sort((a, b) => b.devices - a.devices || (a.reason < b.reason ? -1 : 1));
+    return reasons.slice(0, HISTORY_REASONS_MAX);
+  }
+
+  /**
+   * Exact totals at up to {@link PROGRESS_POINTS_MAX} times, from `startMs` to the last outcome. Points are spread over
+   * devices as well as time, so a straggler weeks later does not flatten the hour in which everything happened.
+   */
+  progress(startMs: number): ProgressPoint[] {
+    const steps = new Map([[startMs, { succeeded: 0, failed: 0 }]]);
+    for (const kind of ["succeeded", "failed"] as const) {
+      for (const [eventMs, count] of this[kind]) {
+        const atMs = Math.max(startMs, eventMs);
+        const step = steps.get(atMs) ?? { succeeded: 0, failed: 0 };
+        step[kind] += count;
+        steps.set(atMs, step);
+      }
+    }
+    const sorted = [...steps].sort(([a], [b]) => a - b);
+    const spanMs = (sorted.at(-1)?.[0] ?? startMs) - startMs;
+    const total = this.succeeded.size + this.failed.size;
+    const points = new Map<number, { atMs: number; succeeded: number; failed: number }>();
+    let [succeeded, failed] = [0, 0];
+    for (const [index, [atMs, step]] of sorted.entries()) {
+      succeeded += step.succeeded;
+      failed += step.failed;
+      const share = index === 0 ? 0 : ((atMs - startMs) / spanMs + (succeeded + failed) / total) / 2;
+      const slot = sorted.length <= PROGRESS_POINTS_MAX ? index : Math.ceil(share * (PROGRESS_POINTS_MAX - 1));
+      points.set(slot, { atMs, succeeded, failed });
+    }
+    return Array.from(points.values(), ({ atMs, ...totals }) => ({ at: new Date(atMs).toISOString(), ...totals }));
+  }
+
+  /**
+   * The trait that best separates failures from successes, if any does.
+   *
+   * @param ignored Traits that are a result of succeeding rather than a cause of failing
+   */
+  commonTrait(ignored?: RegExp): CommonTrait | undefined {
+    const [failures, successes] = [this.failed.size, this.succeeded.size];
+    if (failures < URGENT_DEVICES_MIN || successes < TRAIT_SUCCESSES_MIN) return undefined;
+    const candidates: CommonTrait[] = [];
+    for (const [trait, failed] of this.#traits.failed) {
+      const succeeded = this.#traits.succeeded.get(trait) ?? 0;
+      if (100 * failed < TRAIT_FAILED_PERCENT * failures || ignored?.test(trait)) continue;
+      if (100 * succeeded > TRAIT_SUCCEEDED_PERCENT * successes) continue;
+      candidates.push({ trait, failed, succeeded, unfinished: this.#traits.unfinished.get(trait) ?? 0 });
+    }
+    const contrast = ({ failed, succeeded }: CommonTrait) => failed / failures - succeeded / successes;
+    return candidates.sort((a, b) => contrast(b) - contrast(a) || (a.trait < b.trait ? -1 : 1))[0];
+  }
+
+  #addFailure(deviceId: string, failure: Outcome, by: 1 | -1): void {
+    const { reason = "Unknown" } = failure;
+    const failures = this.#failures.get(reason) ?? new Map<string, Outcome>();
+    if (by > 0) failures.set(deviceId, failure);
+    else failures.delete(deviceId);
+    if (failures.size === 0) this.#failures.delete(reason);
+    else this.#failures.set(reason, failures);
+    if (this.#latestError === undefined) return;
+    if (by > 0) this.#latestError = laterError(this.#latestError, [deviceId, failure]);
+    else if (this.#latestError?.deviceId === deviceId) this.#latestError = undefined;
+  }
+}
+
+/** A tally for each of many rollouts, kept only while it has devices. */
+export class Tallies<Count extends string = never> {
+  readonly #tallies = new Map<string, Tally<Count>>();
+
+  get keys(): string[] {
+    return [...this.#tallies.keys()];
+  }
+
+  of(key: string): Tally<Count> {
+    return this.#tallies.get(key) ?? new Tally();
+  }
+
+  /**
+   * Moves a device within one tally. Undefined stands for a device that is not in it.
+   *
+   * @param before What was last counted for the device
+   * @returns whether a count or a failure has changed
+   */
+  move(
+    key: string,
+    deviceId: string,
+    before: Standing<Count> | undefined,
+    after: Standing<Count> | undefined,
+  ): boolean {
+    const tally = this.of(key);
+    if (before !== undefined) tally.add(deviceId, before, -1);
+    if (after !== undefined) tally.add(deviceId, after, 1);
+    if (tally.size === 0) this.#tallies.delete(key);
+    else this.#tallies.set(key, tally);
+    const failure = ({ outcome }: Standing<Count> = {}) => outcome?.kind === "failed" ? outcome : undefined;
+    return !sameJson(before?.counts, after?.counts) || !sameJson(failure(before), failure(after));
+  }
+}
+
+function laterError(latest: LatestError | null, [deviceId, { atMs, error }]: [string, Outcome]): LatestError | null {
+  if (error === undefined) return latest;
+  // The id breaks ties, so that every operator names the same device.
+  const isLater = latest === null || atMs > latest.atMs || (atMs === latest.atMs && deviceId > latest.deviceId);
+  return isLater ? { deviceId, error, atMs } : latest;
+}
+
+function traitsOf({ metadata, status }: Device): string[] {
+  const { arch, os } = status ?? {};
+  const labels = Object.entries(metadata.labels ?? {}).filter(([name]) => name !== DEVICE_ID_LABEL);
+  return [
+    ...arch === undefined ? [] : [`architecture ${arch}`],
+    ...os === undefined ? [] : [`system ${os.name} ${os.version}`, `kernel ${os.kernel}`],
+    ...labels.map(([name, value]) => `label ${name}=${value}`),
+  ];
+}

@@ -1,0 +1,169 @@
+/**
+ * The one writer of the history. Any number of operators may record the same thing: a record is either created once, or
+ * replaced by compare-and-set with one that knows more.
+ *
+ * It is written from queues of its own, so a full or slow history never delays a rollout or a run.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
+import { historyFilter, rolloutHistoryKey, rolloutHistoryRecord } from "../../contracts/history.ts";
+import { isNews, nextRollouts, type RolloutSnapshot, type Versioned } from "../../fleet/rollout/history.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import type { OperatorContext, Queue } from "../controller/context.ts";
+import { compareAndSet, type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
+import { wasObserved } from "../runtime/observe.ts";
+import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+
+/** Status write intervals between two updates of a rollout's record, 30 s by default. Each update walks the fleet. */
+const ROLLOUT_RECORD_INTERVALS = 30;
+/** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
+const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
+
+export type StoredRecord<T> = Decoding<T> & { readonly revision: number };
+
+export function storedRecord<T>(decoder: Decoder<T>, { revision, value }: BusEntry): StoredRecord<T> {
+  return { revision, ...tryDecode(() => decodeBytes(decoder, value, documentMaxBytes(BUCKETS.taskHistory))) };
+}
+
+/**
+ * Writes a record over the one that was read, if any.
+ *
+ * @returns false if somebody else has written the key since
+ */
+export async function writeRecord<T>(
+  { bucket }: Pick<OperatorContext, "bucket">,
+  key: string,
+  record: T,
+  stored?: StoredRecord<T>,
+): Promise<boolean> {
+  // An unreadable record may be a newer operator's.
+  if (stored !== undefined && (stored.problem !== undefined || sameJson(stored.value, record))) return true;
+  const history = await bucket(BUCKETS.taskHistory);
+  const written = await compareAndSet(history, key, documentBytes(record), stored?.revision ?? null);
+  return written.ok || wasObserved(written);
+}
+
+/** Takes the record of an event, and writes it in the background unless its key has one already. */
+export type Recorder = (key: string, record: unknown) => void;
+
+/** @param what Names its queue */
+export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
+  const unwritten = new Map<string, unknown>();
+  const queue = context.queue(what, async (key) => {
+    if (unwritten.has(key)) await writeRecord(context, key, unwritten.get(key));
+    unwritten.delete(key);
+    return null;
+  });
+  return (key, record) => {
+    if (unwritten.has(key)) return;
+    unwritten.set(key, record);
+    queue.add(key);
+  };
+}
+
+/** What a kind of resource supplies to have the history of its rollouts kept. */
+export interface HistorySource {
+  names(): Iterable<string>;
+  /** Undefined if no resource has the name. */
+  resource(name: string): Versioned | "unreadable" | undefined;
+  hasTargets(name: string): boolean;
+  /** Counts these resources, which have targets. */
+  snapshots(names: readonly string[]): RolloutSnapshot[];
+}
+
+// Keys of the queue, beside the names of resources.
+const CHECK_ALL = "(all)";
+const TAKE_SNAPSHOTS = "(snapshots)";
+
+/** Records how far each rollout of one kind got. */
+export class RolloutHistory {
+  readonly #context: OperatorContext;
+  readonly #source: HistorySource;
+  readonly #queue: Queue;
+  /** Resources whose counts have changed since their last snapshot. */
+  readonly #stale = new Set<string>();
+  /** By name, then by UID and generation, oldest first. */
+  readonly #unwritten = new Map<string, Map<string, RolloutSnapshot>>();
+
+  constructor(context: OperatorContext, source: HistorySource) {
+    this.#context = context;
+    this.#source = source;
+    this.#queue = context.queue("history", (key) => {
+      if (key !== TAKE_SNAPSHOTS) return key === CHECK_ALL ? this.#checkAll() : this.#reconcile(key);
+      this.#takeSnapshots();
+      return Promise.resolve(null);
+    });
+    this.#queue.add(CHECK_ALL);
+  }
+
+  onCounts(name: string): void {
+    if (this.#stale.has(name)) return;
+    this.#stale.add(name);
+    this.#queue.addAfter(TAKE_SNAPSHOTS, ROLLOUT_RECORD_INTERVALS * this.#context.statusWriteIntervalMs);
+  }
+
+  /** Call it before the cache changes: any change of a spec may take devices away from any resource. */
+  beforeChange(name: string): void {
+    this.#takeSnapshots();
+    this.#queue.add(name);
+  }
+
+  #takeSnapshots(): void {
+    const counted = [...this.#stale].filter((name) => this.#source.hasTargets(name));
+    for (const snapshot of counted.length === 0 ? [] : this.#source.snapshots(counted)) {
+      const { generation, name, uid } = snapshot.resource.metadata;
+      const snapshots = this.#unwritten.get(name) ?? new Map<string, RolloutSnapshot>();
+      const known = snapshots.get(`${uid} ${generation}`);
+      if (known === undefined || isNews(snapshot, known)) snapshots.set(`${uid} ${generation}`, snapshot);
+      this.#unwritten.set(name, snapshots);
+    }
+    for (const name of this.#stale) this.#queue.add(name);
+    this.#stale.clear();
+  }
+
+  /** Finds resources that were deleted while no operator ran, and rollouts that have outlived their records. */
+  async #checkAll(): Promise<number> {
+    for (const name of this.#source.names()) this.#stale.add(name);
+    this.#takeSnapshots();
+    for (const { value } of (await this.#read()).values()) {
+      if (value !== undefined && value.end === undefined) this.#queue.add(value.name);
+    }
+    return ROLLOUT_RECHECK_MS;
+  }
+
+  async #reconcile(name: string): Promise<number | null> {
+    const stored = await this.#read(name);
+    const resource = this.#source.resource(name);
+    if (resource === "unreadable") return null;
+    const taken = new Map(this.#unwritten.get(name));
+    const records = nextRollouts([...stored.values()].flatMap(({ value }) => value ?? []), {
+      nowMs: this.#context.time.nowMs(),
+      resource,
+      hasTargets: this.#source.hasTargets(name),
+      snapshots: [...taken.values()],
+    });
+    for (const record of records) {
+      const key = rolloutHistoryKey(record);
+      if (!await writeRecord(this.#context, key, record, stored.get(key))) return LOST_RACE_PAUSE_MS;
+    }
+    // More snapshots may have been taken meanwhile.
+    const unwritten = this.#unwritten.get(name);
+    for (const [key, snapshot] of taken) if (unwritten?.get(key) === snapshot) unwritten.delete(key);
+    if (unwritten?.size === 0) this.#unwritten.delete(name);
+    return null;
+  }
+
+  async #read(name?: string) {
+    const { bucket, malformed } = this.#context;
+    const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter("rollout", name));
+    return new Map(Array.from(entries, ([key, entry]) => {
+      const stored = storedRecord(rolloutHistoryRecord, entry);
+      malformed.report(BUCKETS.taskHistory, key, stored.problem);
+      return [key, stored];
+    }));
+  }
+}
