@@ -27,6 +27,17 @@ export type Reported<T> =
   /** The bucket is missing, or the login may not read it. */
   | { readonly kind: "unavailable"; readonly problem: string };
 
+export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
+  if (entry === null || entry === undefined) return { kind: "absent" };
+  const { receivedAtMs } = entry;
+  try {
+    return { kind: "value", value: decodeBytes(decoder, entry.value, maxBytes), receivedAtMs };
+  } catch (error) {
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    return { kind: "unreadable", problem: error.message, receivedAtMs };
+  }
+}
+
 export function reportedValue<T>(reported: Reported<T>): T | undefined {
   return reported.kind === "value" ? reported.value : undefined;
 }
@@ -52,6 +63,20 @@ export interface SystemUpgradeOnDevice {
   readonly runName?: string | undefined;
   readonly intent: Reported<SystemUpgradeAttempt>;
   readonly status: Reported<SystemUpgradeStatus>;
+}
+
+export interface TaskPlan {
+  readonly manifest: TaskPlanManifest;
+  readonly canaries: readonly string[];
+  readonly others: readonly string[];
+}
+
+/** A device that matches but is not a target. */
+export interface LeftOutDevice {
+  readonly id: string;
+  readonly isCanary: boolean;
+  /** One of `LEFT_OUT_REASONS`, or a reason added by a newer operator. */
+  readonly reason: string;
 }
 
 export interface TaskTargetDocuments {
@@ -150,29 +175,4 @@ export interface FleetAccess {
   /** Reports disconnects and reconnects until the returned function is called. */
   onConnection(listener: (connected: boolean) => void): () => void;
   close(): Promise<void>;
-}
-
-export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
-  if (entry === null || entry === undefined) return { kind: "absent" };
-  const { receivedAtMs } = entry;
-  try {
-    return { kind: "value", value: decodeBytes(decoder, entry.value, maxBytes), receivedAtMs };
-  } catch (error) {
-    if (!isFleetError(error, "E_DECODE")) throw error;
-    return { kind: "unreadable", problem: error.message, receivedAtMs };
-  }
-}
-
-export interface TaskPlan {
-  readonly manifest: TaskPlanManifest;
-  readonly canaries: readonly string[];
-  readonly others: readonly string[];
-}
-
-/** A device that matches but is not a target. */
-export interface LeftOutDevice {
-  readonly id: string;
-  readonly isCanary: boolean;
-  /** One of `LEFT_OUT_REASONS`, or a reason added by a newer operator. */
-  readonly reason: string;
 }

@@ -11,7 +11,7 @@ import { usageError } from "../lib/program.ts";
 /** Used without `--config`. */
 export const DEFAULT_CONFIG_PATH = "/etc/harmony-fleet/operator.json";
 export const CALLOUT_CONFIG_PATH = "/etc/harmony-fleet/callout.json";
-export const DASHBOARD_CONFIG_PATH = "/etc/harmony-fleet/dashboard.json";
+const DASHBOARD_CONFIG_PATH = "/etc/harmony-fleet/dashboard.json";
 
 /** What `--help` prints. */
 export const HELP_TEXT = `fleet-operator ${BUILD_VERSION}: decides which device runs which version of the agent.

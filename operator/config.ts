@@ -84,7 +84,7 @@ const bounds = boundsDecoder(DEFAULT_BOUNDS);
 export type OperatorBounds = Required<Decoded<typeof bounds>>;
 
 /** Where groups may come from: `Device.spec.groups`, or the bucket `device-groups`. */
-export const GROUP_SOURCES = ["device-spec", "bucket"] as const;
+const GROUP_SOURCES = ["device-spec", "bucket"] as const;
 
 export const kubernetesSettings = refined(
   object({

@@ -3,7 +3,6 @@
  *
  * @module
  */
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type DeploymentPhase,
   type DeploymentStatus,
@@ -13,8 +12,10 @@ import {
 } from "../../contracts/fleet_deployment.ts";
 import { resourceName } from "../../contracts/formats.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -98,9 +99,8 @@ const STATE_TONES = {
 export function deploymentState({ metadata, status }: FleetDeployment): keyof typeof STATE_TONES {
   // Counts for an older spec say nothing about this one.
   if (status === undefined || status.observedGeneration !== metadata.generation) return "New";
-  const condition = (type: string) => status.conditions?.find((known) => known.type === type);
-  if (condition("Accepted")?.status === "False") return "NotAccepted";
-  if (condition("Ready")?.reason === "Placing") return "Placing";
+  if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
+  if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Placing";
   if (status.targets === 0) return "NoTargets";
   if (status.failed > 0) return "Degraded";
   return status.ready === status.targets ? "Ready" : "Pending";

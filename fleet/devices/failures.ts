@@ -34,7 +34,7 @@ export type FailureReport = Pick<
 >;
 
 /** Whether the artifact did not arrive, or arrived with the wrong bytes. */
-export function isFetchFailure(reason: string | undefined): boolean {
+function isFetchFailure(reason: string | undefined): boolean {
   return reason !== undefined && (reason.startsWith("Fetch") || reason === "DigestMismatch" || reason === "ByteLimit");
 }
 

@@ -8,7 +8,6 @@ import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../devices/liveness.ts";
 import { age, byteSize, counted, joined, partialList, someNames } from "../display/format.ts";
-import { KINDS } from "../kinds/registry.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "./control_plane_findings.ts";
@@ -38,8 +37,9 @@ export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
 function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   yield* view.overdue;
   for (const resources of [view.releases, view.deployments, view.runs, view.schedules]) {
-    for (const { kind, metadata: { creationTimestamp, generation, name }, status } of resources.values()) {
-      const subject = `${KINDS[kind].singular}/${name}`;
+    for (const resource of resources.values()) {
+      const { metadata: { creationTimestamp, generation }, status } = resource;
+      const subject = subjectOf(resource);
       if (status === undefined) yield { what: `${subject} has no status`, sinceMs: Date.parse(creationTimestamp) };
       else if ((status.observedGeneration ?? generation) < generation) {
         yield { what: `The change to ${subject} has not taken effect`, sinceMs: undefined };

@@ -110,7 +110,7 @@ export class FleetView {
 }
 
 /** The devices that share a problem. A report shows the first few by name, and gets them without sorting the rest. */
-export class AffectedDevices {
+class AffectedDevices {
   readonly #problems = new Map<string, DeviceProblem>();
   readonly #starts = new Timeline();
   /** Undefined when they have to be searched for. */

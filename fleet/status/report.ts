@@ -18,7 +18,7 @@ import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
 import type { SiteCounts } from "./fleet_counts.ts";
 import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { resourceFindings } from "./resource_findings.ts";
+import { resourceFindings } from "./resource_health.ts";
 import { isStopped, rolloutFindings } from "./rollout_findings.ts";
 import { taskFindings } from "./task_findings.ts";
 

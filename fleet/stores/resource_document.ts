@@ -17,7 +17,7 @@ import type { ResourceOf } from "../resource_store.ts";
 import { type DocumentParts, malformedError } from "./unreadable.ts";
 
 /** Raised only when older versions must not read the document, so a newer schema is refused. */
-export const RESOURCE_DOCUMENT_SCHEMA = 1;
+const RESOURCE_DOCUMENT_SCHEMA = 1;
 
 const documentHead = object({
   schema: integer(1, RESOURCE_DOCUMENT_SCHEMA),
@@ -30,12 +30,6 @@ const documentHead = object({
     creationTimestamp: instant,
   }),
 });
-
-/** A decoded document, with the parts that a later write keeps. */
-export interface StoredDocument<K extends ResourceKind> {
-  readonly resource: ResourceOf[K];
-  readonly parts: DocumentParts<K>;
-}
 
 /** First token of a kind's keys, with its dot. */
 export function keyPrefix(kind: ResourceKind): string {
@@ -106,7 +100,7 @@ export function resourceOfParts<K extends ResourceKind>(
 }
 
 /**
- * Decodes a document under its key.
+ * Decodes a document under its key, and returns with it the parts that a later write keeps.
  *
  * @param revision Revision of the key, which becomes `resourceVersion`
  * @throws {FleetError} `E_STORE_MALFORMED` for everything that this version cannot read, with the key and the field
@@ -116,7 +110,7 @@ export function decodeDocument<K extends ResourceKind>(
   key: string,
   value: Uint8Array,
   revision: number,
-): StoredDocument<K> {
+): { readonly resource: ResourceOf[K]; readonly parts: DocumentParts<K> } {
   let parts: DocumentParts<K> | undefined;
   try {
     const raw = parseJson(value, { maxBytes: RESOURCE_MAX_BYTES });

@@ -116,7 +116,7 @@ export function readable<K extends ResourceKind>(resource: MaybeReadable<K>): Re
   throw new UnreadableError(message, { code: "E_STORE_MALFORMED" }, resource);
 }
 
-export const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
+const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
 
 /** As it is stored, so that it can be corrected and applied. */
 export function storedDocument({ problem: _, ...document }: UnreadableResource): Omit<UnreadableResource, "problem"> {

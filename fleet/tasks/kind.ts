@@ -6,6 +6,7 @@
 import { resourceName } from "../../contracts/formats.ts";
 import { TASK_RUN_IMMUTABLE, type TaskRun, taskRunSpec, taskRunStatus } from "../../contracts/task_run.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { conditionOf } from "../conditions.ts";
 import {
   type Advice,
   type Cell,
@@ -82,8 +83,8 @@ function phaseCell({ status }: TaskRun): Cell {
 }
 
 /** A task's intermediate steps are recorded only in its condition. */
-function reasonOf({ status }: TaskRun): string | undefined {
-  return status?.reason ?? status?.conditions?.find(({ type }) => type === "Complete")?.reason;
+function reasonOf(task: TaskRun): string | undefined {
+  return task.status?.reason ?? conditionOf(task, "Complete")?.reason;
 }
 
 function timeLeftMs({ status }: TaskRun, nowMs: number): number | undefined {

@@ -104,7 +104,7 @@ export function isAuthorized(allowedGroups: readonly string[], groups: readonly 
  * Steps that have no {@link TaskRunReason}. They appear only in the `Complete` condition, because older operators and
  * `fleetctl` cannot decode a status with an unknown reason.
  */
-export const RUN_STEPS = [
+const RUN_STEPS = [
   /** Planning is waiting for some updaters to report their capabilities. */
   "WaitingForUpdaters",
   /** The current wave's intents are being written. */

@@ -19,8 +19,8 @@ import {
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_downloads.ts";
-import { withArtifactWorld } from "./installing_device.ts";
-import { programBytes, withRegistry } from "./running_registry.ts";
+import { programBytes, withArtifactWorld } from "./installing_device.ts";
+import { withRegistry } from "./running_registry.ts";
 
 const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [
   ...[408, 500, 502].map(status),

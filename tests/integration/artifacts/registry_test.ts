@@ -3,8 +3,8 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES } from "../../../fleetctl/artifacts/push_artifact.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
-import { forget, install } from "./installing_device.ts";
-import { programBytes, type RegistryWorld, withRegistry } from "./running_registry.ts";
+import { forget, install, programBytes } from "./installing_device.ts";
+import { type RegistryWorld, withRegistry } from "./running_registry.ts";
 
 const ARCH = Deno.build.arch;
 const OTHER = ARCH === "x86_64" ? "aarch64" : "x86_64";

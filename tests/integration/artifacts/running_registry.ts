@@ -5,18 +5,10 @@
  */
 import { runFleetctl } from "../../../fleetctl/run_fleetctl.ts";
 import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
-import { artifactBytes, type ArtifactWorld, withArtifactWorld } from "./installing_device.ts";
 import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_registry.ts";
 import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 import { startTokenService, type TokenService } from "../../../testing/servers/artifacts/token_service.ts";
-
-/** Bytes that begin as a program for an architecture does. */
-export function programBytes(sizeBytes: number, arch: "x86_64" | "aarch64", seed = 1): Uint8Array<ArrayBuffer> {
-  const bytes = artifactBytes(sizeBytes, seed);
-  bytes.set([0x7f, 0x45, 0x4c, 0x46, 2, 1]);
-  new DataView(bytes.buffer).setUint16(18, arch === "x86_64" ? 62 : 183, true);
-  return bytes;
-}
+import { type ArtifactWorld, withArtifactWorld } from "./installing_device.ts";
 
 /** How a command line ended. */
 export interface FleetctlRun {
