@@ -42,7 +42,7 @@ Deno.test("agentConfig names every error at once", () => {
   ]);
 });
 
-Deno.test("agentConfig: workloads are managed when Podman is enabled, and only then", () => {
+Deno.test("agentConfig manages workloads only when Podman is enabled", () => {
   assertEquals(agentConfig(MINIMAL, "").podman, null);
   assertEquals(agentConfig({ ...MINIMAL, podman: { enabled: false, socket: "/run/p.sock" } }, "").podman, null);
   assertEquals(agentConfig({ ...MINIMAL, podman: { enabled: true } }, "").podman, {
@@ -62,7 +62,7 @@ Deno.test("agentConfig: workloads are managed when Podman is enabled, and only t
   assertEquals(problems(small), ["podman.logMaxBytes: is 65535, must be from 65536 to 9007199254740991"]);
 });
 
-Deno.test("agentConfig takes one login with all that it needs, or none", () => {
+Deno.test("agentConfig accepts one complete login, or none", () => {
   assertEquals(natsProblems({ user: "u", passwordFile: "/p" }), []);
   assertEquals(natsProblems({ tokenFile: "/t" }), []);
   assertEquals(natsProblems({ credentialsFile: "/c", caFile: "/ca" }), []);
@@ -77,7 +77,7 @@ Deno.test("agentConfig takes one login with all that it needs, or none", () => {
   ]);
 });
 
-Deno.test("agentConfig takes no login in a URL, and does not repeat it", () => {
+Deno.test("agentConfig rejects credentials in a URL without echoing them", () => {
   for (const url of ["nats://u:secret@host:4222", "http://host", "host:4222", "nats://host/path", ""]) {
     const [problem = ""] = natsProblems({ servers: [url] });
     assertEquals(problem.startsWith("nats.servers[0]: "), true, problem);

@@ -9,7 +9,7 @@ Deno.test("parseBenchArgs() runs everything three times unless it is told otherw
   assertEquals(parseBenchArgs(["--list"], KNOWN), { names: KNOWN, rounds: 3, listOnly: true });
 });
 
-Deno.test("parseBenchArgs() says what is wrong", () => {
+Deno.test("parseBenchArgs() explains invalid arguments", () => {
   const wrong = (...args: string[]) => String(parseBenchArgs(args, KNOWN));
   assertStringIncludes(wrong("sha1"), 'no benchmark "sha1"; there are: journal_codec, sha256');
   assertStringIncludes(wrong("--colour"), "--colour");
@@ -17,7 +17,7 @@ Deno.test("parseBenchArgs() says what is wrong", () => {
   for (const rounds of ["1", "99"]) assertEquals(typeof parseBenchArgs(["--rounds", rounds], KNOWN), "object");
 });
 
-Deno.test("benchFiles() takes the benchmark files of this folder", () => {
+Deno.test("benchFiles() lists the benchmark files of this folder", () => {
   const paths = [
     "bench/main.ts",
     "bench/main_test.ts",

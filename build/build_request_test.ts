@@ -37,7 +37,7 @@ Deno.test("parseBuildArgs() builds everything unless something is named", () => 
   });
 });
 
-Deno.test("parseBuildArgs() says what is wrong", () => {
+Deno.test("parseBuildArgs() explains invalid arguments", () => {
   const wrong = (...args: string[]) => String(parseBuildArgs(args, DEFAULTS));
   assertStringIncludes(wrong("fleet-agnet"), 'unknown program "fleet-agnet"');
   assertStringIncludes(wrong("--format", "tar"), '"tar" is not one of compiled, script');

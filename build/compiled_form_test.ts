@@ -8,7 +8,7 @@ import { largePageProblem } from "./large_pages.ts";
 import { PROGRAMS } from "./programs.ts";
 import { inTempDir } from "../testing/temp_files.ts";
 
-Deno.test("baseRuntimes() sorts files by what their headers say", () =>
+Deno.test("baseRuntimes() classifies files by their headers", () =>
   inTempDir(async (dir) => {
     const [arm, intel] = [join(dir, "one"), join(dir, "two")];
     await Deno.writeFile(arm, new Uint8Array(elfHead(183)));
@@ -20,7 +20,7 @@ Deno.test("baseRuntimes() sorts files by what their headers say", () =>
     await assertRejects(() => baseRuntimes(join(dir, "missing")), Deno.errors.NotFound);
   }));
 
-Deno.test("compileFlags() never asks, and grants what the program has in its script form", () => {
+Deno.test("compileFlags() disables prompts, and grants the script form's permissions", () => {
   const flags = compileFlags(PROGRAMS["fleet-agent"]);
   for (const flag of ["--no-prompt", "--no-npm", "--no-config", ...PROGRAMS["fleet-agent"].permissions]) {
     assert(flags.includes(flag), flag);
@@ -36,7 +36,7 @@ async function fakeDeno(dir: string, said: string): Promise<string> {
   return path;
 }
 
-Deno.test("compileProgram() says in one line what is missing where there is no base runtime", () =>
+Deno.test("compileProgram() reports a missing base runtime in one line", () =>
   inTempDir(async (dir) => {
     const compile = async (said: string) =>
       await compileProgram({

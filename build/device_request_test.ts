@@ -22,7 +22,7 @@ Deno.test("parseDeviceArgs() takes scenarios, systems, cuts and a seed, and has 
   assertEquals([some.systems, some.cuts, some.seed, some.scenarios], [["debian-13"], 7, 42, ["power-cuts"]]);
 });
 
-Deno.test("parseDeviceArgs() says what is wrong", () => {
+Deno.test("parseDeviceArgs() explains invalid arguments", () => {
   const problem = (...args: string[]) => parseDeviceArgs(args, TERMS);
   assertEquals(problem("nothing"), 'unknown scenario "nothing"; ./dev lab --list names them');
   assertEquals(problem("--system", "x"), 'unknown system "x"; there are: debian-12, debian-13');

@@ -2,7 +2,7 @@ import { assertEquals, assertThrows } from "@std/assert";
 import { ARTIFACT_MAX_BYTES } from "../contracts/limits.ts";
 import { headroom } from "./release_folder.ts";
 
-Deno.test("the agent may be as large as an updater accepts, and not one byte more", () => {
+Deno.test("the agent may reach the updater's size limit, but not exceed it", () => {
   assertEquals(headroom("fleet-agent", 102_257_848), "2.4 MiB below the limit of 100 MiB");
   for (const sizeBytes of [ARTIFACT_MAX_BYTES - 1, ARTIFACT_MAX_BYTES]) {
     assertEquals(headroom("fleet-agent", sizeBytes), "0.0 MiB below the limit of 100 MiB");

@@ -12,7 +12,7 @@ function fill(folder: string, content: string, then?: () => void): Promise<void>
   });
 }
 
-Deno.test("replaceFolder() makes a folder and replaces it whole", () =>
+Deno.test("replaceFolder() creates a folder and replaces it as a whole", () =>
   inTempDir(async (dir) => {
     const folder = join(dir, "parent", "out");
     await fill(folder, "one");
@@ -46,7 +46,7 @@ Deno.test("replaceFolder() replaces an empty folder and refuses a foreign one", 
     assertEquals(namesIn(folder), ["thesis"]);
   }));
 
-Deno.test("replaceFolder() clears what a killed run left, and nothing of a living one", () =>
+Deno.test("replaceFolder() clears a killed run's leftovers, but not a live run's files", () =>
   inTempDir(async (dir) => {
     const gone = 2 ** 22 + 1;
     for (const name of [`out.building-${gone}`, `out.old-${gone}`, "out.building-1", "out.notes"]) {

@@ -9,7 +9,7 @@ async function script(dir: string, name: string, body: string): Promise<string> 
   return path;
 }
 
-Deno.test("runArtifact() takes a program that says its name, version and form, and no other", () =>
+Deno.test("runArtifact() accepts only a program that reports its name, version and form", () =>
   inTempDir(async (dir) => {
     const run = async (body: string) => {
       const path = await script(dir, "program", body);
@@ -27,7 +27,7 @@ Deno.test("runArtifact() takes a program that says its name, version and form, a
     await assertRejects(() => run("echo broken >&2; exit 1"), Error, ": broken");
   }));
 
-Deno.test("runArtifact() runs a script with the deno of the build, and a foreign program by its emulator", () =>
+Deno.test("runArtifact() runs a script with the build's deno, and a foreign program in an emulator", () =>
   inTempDir(async (dir) => {
     const path = await script(dir, "program", '[ "$FLEET_DENO" = /deno ] && echo "fleetctl 1.2.3 (script)"');
     const check = { path, program: "fleetctl", version: "1.2.3", form: "script", denoPath: "/deno" } as const;
@@ -36,7 +36,7 @@ Deno.test("runArtifact() runs a script with the deno of the build, and a foreign
     await runArtifact({ ...check, emulator });
   }));
 
-Deno.test("findEmulator() wants both the emulator and the libraries", () =>
+Deno.test("findEmulator() requires both the emulator and the libraries", () =>
   inTempDir(async (dir) => {
     const env = (name: string) => ({ PATH: `/nonexistent:${dir}`, QEMU_LD_PREFIX: join(dir, "root") })[name];
     assertEquals(await findEmulator("aarch64", env), null);

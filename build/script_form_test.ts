@@ -64,7 +64,7 @@ Deno.test("buildScript() makes an executable with version, form, arguments and p
   });
 });
 
-Deno.test("buildScript() makes several versions from one bundle, each the same bytes every time", async () => {
+Deno.test("buildScript() builds several reproducible versions from one bundle", async () => {
   await inTempDir(async (dir) => {
     const build = (version: string, file: string) =>
       buildScript({ program: FIXTURE, version, outPath: join(dir, file), cacheDir: dir });
@@ -137,7 +137,7 @@ Deno.test("a script keeps all its flags however long they are, and a deno path w
   });
 });
 
-Deno.test("a script runs on the deno that FLEET_DENO names, where its own is not there", async () => {
+Deno.test("a script falls back to FLEET_DENO when its own deno is missing", async () => {
   await inTempDir(async (dir) => {
     const outPath = join(dir, "elsewhere");
     const denoPath = join(dir, "no deno's here");
@@ -148,7 +148,7 @@ Deno.test("a script runs on the deno that FLEET_DENO names, where its own is not
   });
 });
 
-Deno.test("a script's deno is told to ask nobody for updates", async () => {
+Deno.test("a script disables deno's update check", async () => {
   await inTempDir(async (dir) => {
     const outPath = join(dir, "quiet");
     await buildScript({ program: FIXTURE, version: "1.0.0", outPath, cacheDir: dir });
@@ -160,7 +160,7 @@ Deno.test("a script's deno is told to ask nobody for updates", async () => {
   });
 });
 
-Deno.test("buildScript() refuses what is no version and a program that does not bundle", async () => {
+Deno.test("buildScript() rejects an invalid version and a program that does not bundle", async () => {
   await inTempDir(async (dir) => {
     const build = (program: Program, version: string) =>
       buildScript({ program, version, outPath: join(dir, "out"), cacheDir: dir });
@@ -185,7 +185,7 @@ Deno.test("every program of the product builds as a script and says its version 
   });
 });
 
-Deno.test("scriptHeader() refuses a path that is relative or has a line end", () => {
+Deno.test("scriptHeader() refuses a path that is relative or contains a newline", () => {
   assertThrows(() => scriptHeader(FIXTURE, "deno"), Error, "not an absolute path");
   assertThrows(() => scriptHeader(FIXTURE, "/de\u2028no"), Error, "line end");
 });

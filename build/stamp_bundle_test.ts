@@ -12,7 +12,7 @@ Deno.test("stampBundle() replaces version and form, minified or not, and no othe
   );
 });
 
-Deno.test("stampBundle() fails when a placeholder is missing or there twice", () => {
+Deno.test("stampBundle() fails when a placeholder is missing or duplicated", () => {
   for (
     const bundle of [
       "",

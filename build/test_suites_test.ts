@@ -51,7 +51,7 @@ Deno.test("testSuites() sorts every test into one suite, and finds the documente
   ]);
 });
 
-Deno.test("testSuites() leaves out what has no tests", () => {
+Deno.test("testSuites() leaves out suites without tests", () => {
   assertEquals(testSuites(["docs/wire.md", "agent/main.ts"], ["agent/main.ts"]), []);
 });
 

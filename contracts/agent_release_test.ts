@@ -90,7 +90,7 @@ const artifact: ReleaseArtifact = {
 };
 
 Deno.test({
-  name: "releaseIdentity() stays the same over versions of this code: devices remember it",
+  name: "releaseIdentity() is stable across versions, since devices store it",
   permissions: "none",
   fn() {
     assertEquals(
@@ -140,7 +140,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "matchArtifact() wants both architecture and form",
+  name: "matchArtifact() requires both architecture and form to match",
   permissions: "none",
   fn() {
     const compiled: ReleaseArtifact = { ...artifact, form: "compiled" };
@@ -170,7 +170,7 @@ Deno.test("an artifact on a port that belongs to another protocol is refused, ht
   ]);
 });
 
-Deno.test("usual ports, and none, are taken", () => {
+Deno.test("common ports and the default port are accepted", () => {
   const urls = [443, 5000, 8443, 10_081].map((port) => `https://a.example:${port}/x`);
   assertEquals(fieldsOf(...urls, "oci://a.example/x:1", "oci://[::1]:5000/x:1", "oci://[::1]/x:1"), []);
 });

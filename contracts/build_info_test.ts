@@ -4,7 +4,7 @@ import { deviceInfo } from "./device.ts";
 import { info } from "../testing/samples/fleet_documents.ts";
 
 Deno.test({
-  name: "build info: what a source tree says of itself is a legal version and form",
+  name: "the source tree's build info has a valid version and form",
   permissions: "none",
   fn() {
     const { agentVersion, form } = deviceInfo({ ...info, agentVersion: BUILD_VERSION, form: BUILD_FORM }, "");

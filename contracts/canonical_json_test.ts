@@ -97,7 +97,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalJson() refuses what JSON cannot represent, with the field",
+  name: "canonicalJson() rejects a value that JSON cannot represent, and names the field",
   permissions: "none",
   fn() {
     refused(undefined, "document", "is of type undefined");
@@ -116,7 +116,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalJson() bounds nesting, and so ends on a cycle",
+  name: "canonicalJson() limits nesting, and so terminates on a cycle",
   permissions: "none",
   fn() {
     canonicalJson(nested(JSON_DEPTH_MAX - 1));
@@ -140,7 +140,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalJson() of what it wrote is the same text, whatever the order of members",
+  name: "canonicalJson() is idempotent and independent of member order",
   permissions: "none",
   fn() {
     const seed = crypto.getRandomValues(new Uint32Array(1))[0] ?? 0;

@@ -7,7 +7,7 @@ const side = { name: "side", image: "registry.example/side:1" };
 const workload = (...containers: object[]) => podmanV0({ containers }, "");
 
 Deno.test({
-  name: "sameContainers(): defaults that are written out, the policy of pulls and the order change nothing",
+  name: "sameContainers() ignores explicit defaults, the pull policy and order",
   permissions: "none",
   fn: () => {
     const before = workload(app, side);

@@ -7,7 +7,7 @@ import { targetSelector } from "./placement.ts";
 
 const messages = (...args: Parameters<typeof decodeProblems>) => decodeProblems(...args).map(({ message }) => message);
 
-Deno.test("decodeProblems() is empty for a right document", () => {
+Deno.test("decodeProblems() is empty for a valid document", () => {
   assertEquals(messages(object({ a: integer(0), b: optional(flag) }), { a: 1 }), []);
 });
 
@@ -33,7 +33,7 @@ Deno.test("decodeProblems() looks into lists and maps", () => {
   ]);
 });
 
-Deno.test("decodeProblems() gives the problem of the whole when every part is right", () => {
+Deno.test("decodeProblems() reports a document-level problem when every member is valid", () => {
   const pair = refined(object({ a: integer(0), b: integer(0) }), (value) => {
     if (value.a > value.b) throw decodeError("a", "must not be above b");
     return value;
@@ -45,7 +45,7 @@ Deno.test("decodeProblems() gives the problem of the whole when every part is ri
   ]);
 });
 
-Deno.test("decodeProblems() takes null where the decoder does, and refuses it elsewhere", () => {
+Deno.test("decodeProblems() accepts null where the decoder does, and refuses it elsewhere", () => {
   assertEquals(messages(nullable(object({ a: flag })), null), []);
   assertEquals(messages(object({ a: flag }), null), ["document: must be an object, not null"]);
   assertEquals(messages(object({ a: flag }), [1]), ["document: must be an object, not a list"]);
@@ -87,7 +87,7 @@ Deno.test("unknownMembers() knows the members of a release, and leaves matchExpr
   assertEquals(paths(targetSelector, { matchExpressions: [{ anything: 1 }], matchLabel: {} }), ["matchLabel"]);
 });
 
-Deno.test("structureOf() is undefined for scalars and decoders made by hand", () => {
+Deno.test("structureOf() is undefined for scalars and handwritten decoders", () => {
   assertEquals(structureOf(integer(0)), undefined);
   assertEquals(structureOf((value) => value), undefined);
 });

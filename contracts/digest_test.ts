@@ -3,7 +3,7 @@ import { canonicalDigest, sha256Hex } from "./digest.ts";
 import { FleetError } from "./errors.ts";
 
 Deno.test({
-  name: "sha256Hex() gives the vectors of FIPS 180-4, for texts and bytes alike",
+  name: "sha256Hex() matches the FIPS 180-4 vectors for strings and bytes",
   permissions: "none",
   fn() {
     const vectors: [string, string][] = [
@@ -22,7 +22,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalDigest() binds the content and nothing else",
+  name: "canonicalDigest() depends only on the content",
   permissions: "none",
   fn() {
     const digest = canonicalDigest({ b: [1, "ö"], a: null });
@@ -35,7 +35,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "canonicalDigest() refuses what has no canonical form",
+  name: "canonicalDigest() rejects a value with no canonical form",
   permissions: "none",
   fn() {
     assertEquals(assertThrows(() => canonicalDigest({ a: NaN }), FleetError).code, "E_CANONICAL");

@@ -35,7 +35,7 @@ import {
 
 function format(name: string, decoder: Decoder<unknown>, good: readonly unknown[], bad: readonly unknown[]): void {
   Deno.test({
-    name: `${name}: ${good.length} good and ${bad.length} bad texts`,
+    name: `${name} accepts ${good.length} valid texts and rejects ${bad.length} invalid ones`,
     permissions: "none",
     fn() {
       for (const value of good) assertEquals(decoder(value, "f"), value);
@@ -167,7 +167,7 @@ format("absolute path", absolutePath, [
 ]);
 
 Deno.test({
-  name: "groups: up to the limit",
+  name: "groups are accepted up to the limit",
   permissions: "none",
   fn() {
     const of = (count: number) => Array.from({ length: count }, (_, index) => `group-${index}`);
@@ -178,7 +178,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "labels: keys, values and their number as Kubernetes takes them",
+  name: "labels follow Kubernetes' rules for keys, values and count",
   permissions: "none",
   fn() {
     const name = "n".repeat(63);
@@ -204,7 +204,7 @@ function fieldOf(key: string): string {
 }
 
 Deno.test({
-  name: "bounded() keeps what fits, cuts what does not, and never leaves half a character",
+  name: "bounded() truncates only long text, and never splits a character",
   permissions: "none",
   fn() {
     assertEquals(bounded("abcd", 5), "abcd");

@@ -14,7 +14,7 @@ Deno.test("schemaOf() composes the schemas of a decoder's parts", () => {
   });
 });
 
-Deno.test("described() keeps what a decoder does, and leaves the shared original alone", () => {
+Deno.test("described() keeps a decoder's behaviour, and leaves the shared original alone", () => {
   const original = optional(object({ on: flag }));
   const copy = described("A switch.", original);
   assertEquals([schemaOf(copy).description, schemaOf(original).description], ["A switch.", undefined]);

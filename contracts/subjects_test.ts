@@ -13,7 +13,7 @@ import {
 } from "./subjects.ts";
 
 Deno.test({
-  name: "subjects of buckets, keys, inboxes and consumers",
+  name: "buckets, keys, inboxes and consumers have the expected subjects",
   permissions: "none",
   fn() {
     assertEquals(keySubject(BUCKETS.upgradeIntent, "device-1"), "$KV.agent-upgrade-intent.device-1");
@@ -69,7 +69,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "devicePermissions() allows nothing of another device, the operator or the server",
+  name: "devicePermissions() denies the subjects of other devices, the operator and the server",
   permissions: "none",
   fn() {
     const denied = [

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { FIRST_BAD_RELEASES, SECOND_BAD_RELEASES } from "./bad_releases.ts";
 
-Deno.test("bad releases have names and versions of their own, and the later ones go before the earlier ones", () => {
+Deno.test("bad releases have distinct names and versions, and later ones take priority", () => {
   const all = [...FIRST_BAD_RELEASES, ...SECOND_BAD_RELEASES];
   assertEquals(new Set(all.map(({ name }) => name)).size, 7);
   assertEquals(new Set(all.map(({ claims, build }) => claims ?? build.version)).size, 7);

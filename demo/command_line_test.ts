@@ -8,7 +8,7 @@ Deno.test("parseDemoArgs() takes options in any order", () => {
   assertEquals(parseDemoArgs(["-h"]), { kind: "help" });
 });
 
-Deno.test("parseDemoArgs() says what is wrong", () => {
+Deno.test("parseDemoArgs() explains invalid arguments", () => {
   for (const args of [["--kep"], ["now"], ["--keep=yes"]]) {
     const invocation = parseDemoArgs(args);
     assertEquals(invocation.kind, "usage");

@@ -10,7 +10,7 @@ const ROLLED_BACK_END = {
 };
 const FOUND = { status: statusRolledBack, selected: "1.3.0", lives: true };
 
-Deno.test("expectEnd() is met by exactly that end", () => {
+Deno.test("expectEnd() is met by the exact outcome", () => {
   assert(
     expectEnd("it", { phases: COMPLETES, runs: "1.4.0" }, {
       status: statusComplete,
@@ -45,11 +45,11 @@ Deno.test("expectEnd() is not met when one thing differs", () => {
   assertStringIncludes(differing[4]?.found ?? "", "no agent is running, 1.3.0 is selected");
 });
 
-Deno.test("expectEnd() does not take a reason where none is expected", () => {
+Deno.test("expectEnd() rejects an unexpected reason", () => {
   assert(!expectEnd("it", { phases: ROLLED_BACK, runs: "1.3.0" }, FOUND).met);
 });
 
-Deno.test("resultLines() has one line for what is met, and both sides for what is not", () => {
+Deno.test("resultLines() prints one line for a match, and both sides for a mismatch", () => {
   assertEquals(resultLines(expectEqual("exit code", 0, 0)), "  ok     exit code: 0\n");
   assertEquals(
     resultLines(expectEqual("exit code", 0, 7)),
@@ -57,7 +57,7 @@ Deno.test("resultLines() has one line for what is met, and both sides for what i
   );
 });
 
-Deno.test("resultLines() breaks what is long", () => {
+Deno.test("resultLines() wraps long lines", () => {
   const text = resultLines(expectEnd("device-2, a release that exits 0 before READY", ROLLED_BACK_END, FOUND));
   const lines = text.trimEnd().split("\n");
   assertEquals(lines.length, 2);

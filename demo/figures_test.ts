@@ -9,7 +9,7 @@ Deno.test("timeBetweenMs() needs both phases", () => {
   assertEquals(timeBetweenMs(statusPreparing, "preparing", "complete"), null);
 });
 
-Deno.test("spread() has median and maximum, in any order", () => {
+Deno.test("spread() returns the median and maximum of unsorted values", () => {
   assertEquals(spread([]), null);
   assertEquals(spread([7]), { count: 1, medianMs: 7, maxMs: 7 });
   assertEquals(spread([9, 1, 100]), { count: 3, medianMs: 9, maxMs: 100 });

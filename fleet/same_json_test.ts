@@ -28,7 +28,7 @@ const VALUES: readonly unknown[] = [
   { toString: null },
 ];
 
-Deno.test("two values are the same if and only if their canonical texts are", () => {
+Deno.test("two values are equal if and only if their canonical JSON is", () => {
   for (const a of VALUES) {
     for (const b of VALUES) {
       assertEquals(sameJson(a, b), canonicalJson(a) === canonicalJson(b), `${canonicalJson(a)} ${canonicalJson(b)}`);
@@ -36,11 +36,11 @@ Deno.test("two values are the same if and only if their canonical texts are", ()
   }
 });
 
-Deno.test("a copy is the same", () => {
+Deno.test("a copy equals its original", () => {
   for (const value of VALUES) assertEquals(sameJson(value, structuredClone(value)), true);
 });
 
-Deno.test("a member that is undefined is not there", () => {
+Deno.test("an undefined member counts as absent", () => {
   assertEquals(sameJson({ a: undefined }, {}), true);
   assertEquals(sameJson({}, { a: undefined }), true);
   assertEquals(sameJson({ a: undefined }, { a: null }), false);

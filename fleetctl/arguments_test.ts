@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { parseSpanSeconds } from "./arguments.ts";
 
 Deno.test({
-  name: "parseSpanSeconds(): spans, and what is none",
+  name: "parseSpanSeconds() parses durations and rejects anything else",
   permissions: "none",
   fn() {
     const spans = [["60", 60], ["60s", 60], ["90m", 5_400], ["1h30m0s", 5_400], ["7d", 604_800], ["0", 0]] as const;

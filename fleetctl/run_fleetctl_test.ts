@@ -125,7 +125,7 @@ Deno.test("get names stored documents that cannot be read, and lists the others"
   assertEquals((await runLine(fleet, "delete device bad")).out, "device/bad deleted\n");
 });
 
-Deno.test("what get prints can be applied, and changes nothing", async () => {
+Deno.test("applying the output of get changes nothing", async () => {
   const fleet = await sampleFleet();
   for (
     const line of ["get devices -o yaml", "get devices -o json", "get device device-2 -o json", "get releases -o yaml"]
@@ -204,7 +204,7 @@ Deno.test("apply reports its progress when an error stops it", async () => {
   assert(err.includes("1 of 3 documents were applied before the error"), err);
 });
 
-Deno.test("delete deletes, and says what comes back", async () => {
+Deno.test("delete removes a resource, and says if it will be recreated", async () => {
   const fleet = await sampleFleet();
   const device = await runLine(fleet, "delete device/device-1");
   assertEquals([device.code, device.out], [0, "device/device-1 deleted\n"]);
@@ -265,7 +265,7 @@ Deno.test("release devices lists exactly what a count counts", async () => {
   assertEquals((await runLine(fleet, "release devices nothing")).code, 3);
 });
 
-Deno.test("help, version and a wrong line need no fleet", async () => {
+Deno.test("help, version and usage errors need no connection", async () => {
   const fleet = await MemoryFleet.open();
   const offline = { openFleet: () => Promise.reject(new Error("must not be called")) };
   assertEquals(await runLine(fleet, "--version", offline), { code: 0, out: "1.2.3\n", err: "" });

@@ -3,13 +3,13 @@ import { FleetError } from "../contracts/errors.ts";
 import { FakeClock } from "../testing/fakes/fake_clock.ts";
 import { backoffMs, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
 
-Deno.test("withDeadline() returns what the work returns and leaves no timer", async () => {
+Deno.test("withDeadline() returns the work's result and leaves no timer", async () => {
   const clock = new FakeClock();
   assertEquals(await withDeadline(100, "wait", () => Promise.resolve(7), { clock }), 7);
   assertEquals(clock.sleeping, 0);
 });
 
-Deno.test("withDeadline() passes on what the work throws", async () => {
+Deno.test("withDeadline() rethrows the work's error", async () => {
   const clock = new FakeClock();
   const failure = new Error("broken");
   const caught = await assertRejects(() => withDeadline(100, "wait", () => Promise.reject(failure), { clock }));

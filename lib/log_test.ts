@@ -97,7 +97,7 @@ Deno.test("secrets do not reach a line", () => {
   assertStringIncludes(lines.join(), "https://[redacted]@host/x");
 });
 
-Deno.test("a URL without a login stays whole", () => {
+Deno.test("a URL without credentials is logged unchanged", () => {
   const { logger, last } = recorder();
   logger.info("fetching", { url: "oci://registry:5000/agent@sha256:00", mail: "someone@example.com" });
   assertEquals([last().url, last().mail], ["oci://registry:5000/agent@sha256:00", "someone@example.com"]);
@@ -168,7 +168,7 @@ for (const nodes of [LOG_FIELD_NODES_MAX - 1, LOG_FIELD_NODES_MAX, LOG_FIELD_NOD
   });
 }
 
-Deno.test("state() logs once per change, with the number of what it left out", () => {
+Deno.test("state() logs once per change, with the number of suppressed lines", () => {
   const { logger, lines, last } = recorder();
   for (let index = 0; index < 5; index++) logger.state("nats", "NATS is unreachable", { error: "dns" }, "warn");
   assertEquals(lines.length, 1);

@@ -2,7 +2,7 @@ import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../contracts/errors.ts";
 import { CALLOUT_CONFIG_PATH, DEFAULT_CONFIG_PATH, parseCommandLine } from "./command_line.ts";
 
-Deno.test("a command line says what to do and where the configuration is", () => {
+Deno.test("the command line selects the action and the configuration file", () => {
   const run = { kind: "run", configPath: DEFAULT_CONFIG_PATH, observe: false } as const;
   assertEquals(parseCommandLine([]), run);
   assertEquals(parseCommandLine(["--config", "a.json"]), { ...run, configPath: "a.json" });

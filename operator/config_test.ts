@@ -17,7 +17,7 @@ Deno.test("a minimal configuration has the product's defaults", () => {
   });
 });
 
-Deno.test("every problem is named at once, typos included", () => {
+Deno.test("every problem is reported at once, typos included", () => {
   const found = problems({ nats: {}, fleetSize: "many", replicas: 2, bounds: { lostAfterMs: 0 }, fleetsize: 3 });
   assertEquals(found, [
     "nats.servers: is missing",
@@ -38,7 +38,7 @@ Deno.test("groups come from the device's resource or from the bucket", () => {
   assertEquals(problems({ ...MINIMAL, groups: {} }), ["groups.source: is missing"]);
 });
 
-Deno.test("the metrics listener takes a port and an IP address", () => {
+Deno.test("the metrics listener accepts a port and an IP address", () => {
   for (const metrics of [{ port: 0 }, { port: 65_535, host: "0.0.0.0" }, { port: 9464, host: "::" }]) {
     assertEquals(operatorConfig({ ...MINIMAL, metrics }, "").metrics, metrics);
   }
@@ -56,7 +56,7 @@ for (const [name, limit] of Object.entries(DEFAULT_BOUNDS)) {
 }
 
 for (const size of [0, 1, FLEET_SIZE_MAX - 1, FLEET_SIZE_MAX, FLEET_SIZE_MAX + 1]) {
-  Deno.test(`a fleet of ${size} devices`, () => {
+  Deno.test(`the size limit is applied to a fleet of ${size} devices`, () => {
     const allowed = size >= 1 && size <= FLEET_SIZE_MAX;
     assertEquals(problems({ ...MINIMAL, fleetSize: size }).length, allowed ? 0 : 1);
   });

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { findProgram, missingProgram } from "./find_program.ts";
 
-Deno.test("findProgram() takes the first executable file of the name", async () => {
+Deno.test("findProgram() returns the first executable with that name", async () => {
   const folder = await Deno.makeTempDir();
   try {
     for (const [name, mode] of [["a", 0o644], ["b", 0o755]] as const) {
@@ -17,7 +17,7 @@ Deno.test("findProgram() takes the first executable file of the name", async () 
   }
 });
 
-Deno.test("missingProgram() names the first that is missing", () => {
+Deno.test("missingProgram() names the first missing program", () => {
   assertEquals(missingProgram("sh"), null);
   assertEquals(missingProgram("sh", "no-such-program", "neither"), "no-such-program is not installed");
 });

@@ -96,14 +96,14 @@ Deno.test("drain() publishes stopping by the updater if and only if the updater 
   }
 });
 
-Deno.test("drain() publishes nothing of another device's journal", async () => {
+Deno.test("drain() publishes nothing from another device's journal", async () => {
   const fixture = await new Fixture().prepare();
   fixture.device.script.place(attemptOf(1, { deviceId: "device-2" }), "activating");
   await fixture.drain();
   assertEquals([await fixture.device.status(), fixture.recorded], [null, []]);
 });
 
-Deno.test("drain() publishes over a write that was still under way", async () => {
+Deno.test("drain() overwrites a write that was still in flight", async () => {
   const fixture = await new Fixture().prepare();
   fixture.device.script.place(attemptOf(1), "activating");
   await (await fixture.document()).read();
@@ -112,7 +112,7 @@ Deno.test("drain() publishes over a write that was still under way", async () =>
   assertEquals((await fixture.device.status())?.phase, "stopping");
 });
 
-Deno.test("drain() waits for the mutation that runs, and records how long it took", async () => {
+Deno.test("drain() waits for the running mutation, and records how long it took", async () => {
   const fixture = await new Fixture().prepare();
   fixture.device.script.place(attemptOf(1), "activating");
   const { clock } = fixture.device;
@@ -122,7 +122,7 @@ Deno.test("drain() waits for the mutation that runs, and records how long it too
   assertEquals(fixture.recorded[0]?.drainMs, 7_000);
 });
 
-Deno.test("drain() ends below the service manager's bound whatever hangs", async () => {
+Deno.test("drain() finishes within the service manager's timeout even if a step hangs", async () => {
   const sumMs = DRAIN_MUTATION_TIMEOUT_MS + DRAIN_STATUS_TIMEOUT_MS + DRAIN_PUBLISH_TIMEOUT_MS +
     DRAIN_RECORD_TIMEOUT_MS + DRAIN_FLUSH_TIMEOUT_MS + DRAIN_CLOSE_TIMEOUT_MS;
   assertLess(sumMs, SERVICE_STOP_TIMEOUT_MS);

@@ -22,7 +22,7 @@ async function triedUntil(worksAtMs: number): Promise<readonly [number, string]>
   return [triedAtMs, (await assertRejects(() => trying, StartupError)).failureClass];
 }
 
-Deno.test("RetryWindow.retry() tries a last time at the end of its window", async () => {
+Deno.test("RetryWindow.retry() makes a final attempt at the end of its window", async () => {
   assertEquals(await triedUntil(10_500), [10_500, "done"]);
   assertEquals(await triedUntil(10_501), [10_500, "environment"]);
 });

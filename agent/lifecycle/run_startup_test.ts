@@ -19,7 +19,7 @@ Deno.test("judgeVersion() only reports a difference in every other phase", () =>
   }
 });
 
-Deno.test("judgeVersion() fits where nothing is expected", () => {
+Deno.test("judgeVersion() passes when no version is expected", () => {
   assertEquals(judgeVersion("9.9.9", null, PATHS).kind, "fits");
   const repaired = { ...viewOf(attemptOf(1), "failed"), previousPath: "/opt/agent" };
   assertEquals(judgeVersion("9.9.9", repaired, PATHS).kind, "fits");

@@ -30,7 +30,7 @@ async function attempt(keeper: TokenKeeper): Promise<string> {
   return keeper.token;
 }
 
-Deno.test("a reconnect reuses the token, and a refused one is replaced only now and then", async () => {
+Deno.test("a reconnect reuses the token, and replacing a refused one is rate-limited", async () => {
   const { clock, start } = await device();
   using keeper = start();
   assertEquals(await attempt(keeper), "token-1");
@@ -45,7 +45,7 @@ Deno.test("a reconnect reuses the token, and a refused one is replaced only now 
   assertEquals(await attempt(keeper), "token-3");
 });
 
-Deno.test("without a token, attempts to connect do not hurry the backoff", async () => {
+Deno.test("connection attempts without a token do not shorten the backoff", async () => {
   const { clock, issuer, start } = await device();
   using keeper = start();
   issuer.isDown = true;
@@ -79,7 +79,7 @@ Deno.test("Retry-After is obeyed with or without a token, also by the next proce
   }
 });
 
-Deno.test("an absurd Retry-After is cut short", async () => {
+Deno.test("an excessive Retry-After is capped", async () => {
   const { clock, issuer, start } = await device();
   using keeper = start();
   issuer.retryAfterMs = 1_000 * LIFETIME_MS;
@@ -142,7 +142,7 @@ Deno.test("a slow issuer delays a login only briefly", async () => {
   assertEquals(keeper.token, "token-2");
 });
 
-Deno.test("the stored token serves a restart of the same device, until it expires", async () => {
+Deno.test("a restarted device reuses its stored token until it expires", async () => {
   const { clock, fileSystem, issuer, start } = await device();
   await attempt(start());
   assertEquals((await fileSystem.stat("/state/access-token.json"))?.mode, 0o600);
@@ -153,7 +153,7 @@ Deno.test("the stored token serves a restart of the same device, until it expire
   await assertRejects(() => attempt(start()), BusConnectError);
 });
 
-Deno.test("a damaged or unwritable store prevents no login", async () => {
+Deno.test("a damaged or unwritable store does not prevent a login", async () => {
   const { fileSystem, start } = await device();
   await replaceFile(fileSystem, "/state/access-token.json", new Uint8Array(9), { mode: 0o600 });
   assertEquals([await attempt(start()), await attempt(start("a", "/missing"))], ["token-1", "token-2"]);

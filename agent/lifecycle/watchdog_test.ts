@@ -6,7 +6,7 @@ import { feedWatchdog, LoopProgress, watchdogIntervalMs } from "./watchdog.ts";
 
 const STALL_MS = 1_000;
 
-Deno.test("watchdogIntervalMs() is what the service manager wants of this process", () => {
+Deno.test("watchdogIntervalMs() returns the interval that the service manager set for this process", () => {
   assertEquals(watchdogIntervalMs({ usec: "30000000" }, 7), 30_000);
   assertEquals(watchdogIntervalMs({ usec: "30000000", pid: "7" }, 7), 30_000);
   assertEquals(watchdogIntervalMs({ usec: "30000000", pid: "8" }, 7), null);
@@ -17,7 +17,7 @@ Deno.test("watchdogIntervalMs() is what the service manager wants of this proces
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`LoopProgress after ${STALL_MS + extra} ms of silence`, async () => {
+  Deno.test(`LoopProgress checks for a stall after ${STALL_MS + extra} ms of silence`, async () => {
     const clock = new FakeClock();
     const progress = new LoopProgress(clock, STALL_MS);
     progress.record("a");

@@ -64,7 +64,7 @@ Deno.test("hasTruncatedFile() reads an index that is larger than the agent's hea
   }
 });
 
-Deno.test("syncStorage() does without a program that is missing, but reports one that fails", async () => {
+Deno.test("syncStorage() tolerates a missing program, but reports one that fails", async () => {
   const { signal } = new AbortController();
   await syncStorage("/", signal, "/no/such/sync");
   await assertRejects(() => syncStorage("/", signal, "/bin/false"), Error, "exited with code 1");

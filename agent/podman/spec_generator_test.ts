@@ -16,7 +16,7 @@ function generated(index: number): Record<string, unknown> {
   return rest;
 }
 
-Deno.test("specGenerator(): every member, as Podman takes it", () => {
+Deno.test("specGenerator() maps every field to Podman's format", () => {
   assertEquals(generated(0), {
     name: "n",
     image: `registry.example:5000/shop/app@sha256:${"c".repeat(64)}`,
@@ -45,7 +45,7 @@ Deno.test("specGenerator() leaves unset fields to the image and the engine", () 
   });
 });
 
-Deno.test("engineReference(): of a tag and a digest, the digest decides", () => {
+Deno.test("engineReference() prefers the digest to the tag", () => {
   const digest = `@sha256:${"a".repeat(64)}`;
   assertEquals(engineReference(`r.io:5000/a/b:1.2${digest}`), `r.io:5000/a/b${digest}`);
   for (const same of [`r.io:5000/a/b${digest}`, "r.io:5000/a/b:1.2", "localhost/app:1"]) {

@@ -26,7 +26,7 @@ async function setUp() {
   return { clock, broker, bus, bucket, document: new OwnDocument(options) };
 }
 
-Deno.test("OwnDocument writes what differs, and the same only once", async () => {
+Deno.test("OwnDocument writes a document only when it has changed", async () => {
   const { bucket, document } = await setUp();
   assertEquals(await document.read(), null);
   assertEquals(await document.write({ n: 1 }), true);
@@ -37,7 +37,7 @@ Deno.test("OwnDocument writes what differs, and the same only once", async () =>
   assertEquals((await bucket.get(DEVICE_ID))?.value, bytesOf({ n: 2 }));
 });
 
-Deno.test("OwnDocument refuses to overwrite what someone else wrote, and reads it then", async () => {
+Deno.test("OwnDocument rereads a document that someone else wrote instead of overwriting it", async () => {
   const { bucket, document } = await setUp();
   await document.write({ n: 1 });
   await bucket.put(DEVICE_ID, bytesOf({ n: 7 }));
@@ -47,7 +47,7 @@ Deno.test("OwnDocument refuses to overwrite what someone else wrote, and reads i
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`OwnDocument reads again after ${REREAD_MS + extra} ms or not`, async () => {
+  Deno.test(`OwnDocument checks whether a reread is due after ${REREAD_MS + extra} ms`, async () => {
     const { bucket, clock, document } = await setUp();
     await document.write({ n: 1 });
     await bucket.put(DEVICE_ID, bytesOf({ n: 7 }));
@@ -67,7 +67,7 @@ Deno.test("OwnDocument restores a lost document when it rereads it", async () =>
 });
 
 for (const lost of ["applied", "not-applied"] as const) {
-  Deno.test(`OwnDocument reads again after a write without an answer (${lost})`, async () => {
+  Deno.test(`OwnDocument rereads after an unanswered write (${lost})`, async () => {
     const { bus, document } = await setUp();
     await document.write({ n: 1 });
     bus.loseNextAnswer = lost;

@@ -70,7 +70,7 @@ Deno.test("rejectedStatus() carries the UUID where there is one, the revision ot
   assertEquals(onTheWire(rejectedStatus(readIntent(new Uint8Array([1]), 8), REJECTION, AUTHOR)).rejectedRevision, 8);
 });
 
-Deno.test("rejectedStatus() cuts an error at its bound", () => {
+Deno.test("rejectedStatus() truncates an error at its limit", () => {
   for (const extra of [-1, 0, 1]) {
     const error = "x".repeat(DETAIL_MAX_CHARS + extra);
     const status = onTheWire(rejectedStatus(validIntent(1), { ...REJECTION, error }, AUTHOR));
@@ -78,7 +78,7 @@ Deno.test("rejectedStatus() cuts an error at its bound", () => {
   }
 });
 
-Deno.test("replayedStatus() is the outcome that the updater remembers", () => {
+Deno.test("replayedStatus() returns the outcome that the updater remembers", () => {
   const intent = validIntent(1);
   const outcome = { attemptId: uuidOf(1), attemptDigest: intent.digest, phase: "failed", at: STARTED_AT } as const;
   const status = onTheWire(replayedStatus(intent, { ...outcome, reason: "NeverReady" }, AUTHOR));
@@ -92,7 +92,7 @@ Deno.test("rejectionOfRefusal() has a reason for every code", () => {
   }
 });
 
-Deno.test("stoppingStatus() keeps what the updater said and adds who stops it", () => {
+Deno.test("stoppingStatus() keeps the updater's status and adds who is stopping the agent", () => {
   const before = statusOf(attemptOf(1), "starting", { detail: "x" });
   const status = onTheWire(stoppingStatus(before, AUTHOR.nowMs + 1));
   assertEquals(status, { ...before, phase: "stopping", reason: "Updater", updatedAt: "2026-06-01T12:00:00.001Z" });
@@ -100,13 +100,13 @@ Deno.test("stoppingStatus() keeps what the updater said and adds who stops it", 
 
 const SAMPLE = { schema: LAST_DRAIN_SCHEMA, attemptId: uuidOf(1), drainMs: 12, at: STARTED_AT };
 
-Deno.test("lastDrain takes its own schema and refuses a newer one", () => {
+Deno.test("lastDrain accepts its own schema and rejects a newer one", () => {
   assertEquals(lastDrain(SAMPLE, ""), SAMPLE);
   assertThrows(() => lastDrain({ ...SAMPLE, schema: LAST_DRAIN_SCHEMA + 1 }, ""), FleetError, "schema: ");
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`lastDrain of ${LAST_DRAIN_MAX_BYTES + extra} bytes`, () => {
+  Deno.test(`lastDrain applies its size limit to ${LAST_DRAIN_MAX_BYTES + extra} bytes`, () => {
     const text = JSON.stringify(SAMPLE).padEnd(LAST_DRAIN_MAX_BYTES + extra, " ");
     const read = () => decodeBytes(lastDrain, new TextEncoder().encode(text), LAST_DRAIN_MAX_BYTES);
     if (extra <= 0) assertEquals(read(), SAMPLE);
@@ -150,11 +150,11 @@ Deno.test("decideMirror() does nothing where there has been no transaction", () 
   assertEquals(decide({ published: statusOf(OURS, "failed") }), "no-transaction");
 });
 
-Deno.test("decideMirror() reports a transaction of another device and writes nothing of it", () => {
+Deno.test("decideMirror() reports another device's transaction without mirroring it", () => {
   assertEquals(decide({ transaction: viewOf(attemptOf(1, { deviceId: "device-2" }), "committed") }), "foreign");
 });
 
-Deno.test("decideMirror() adds the drain time of the same attempt only, and keeps one that is there", () => {
+Deno.test("decideMirror() adds the drain time only for the same attempt, and keeps an existing one", () => {
   const lastDrain = { schema: 1, attemptId: uuidOf(1), drainMs: 1_234, at: STARTED_AT };
   const facts = { deviceId: DEVICE_ID, published: null, intent: null, forwarding: null, lastDrain, nowMs: 0 };
   const drained = (transaction: ReturnType<typeof viewOf>) => {
@@ -166,7 +166,7 @@ Deno.test("decideMirror() adds the drain time of the same attempt only, and keep
   assertEquals(drained(viewOf(OURS, "activating", { drainMs: 9 })), 9);
 });
 
-Deno.test("decideMirror(): nothing is newer than an active transaction", () => {
+Deno.test("decideMirror() always prefers an active transaction", () => {
   for (const phase of ACTIVE) {
     for (const published of UPGRADE_PHASES.map((other) => statusOf(THEIRS, other, { startedAt: LATER }))) {
       const intent = identityOf(published);
@@ -175,7 +175,7 @@ Deno.test("decideMirror(): nothing is newer than an active transaction", () => {
   }
 });
 
-Deno.test("decideMirror(): what the intent names, or is on its way, is newer than a transaction that has ended", () => {
+Deno.test("decideMirror() prefers an intended or pending attempt to a finished transaction", () => {
   for (const phase of ENDED) {
     const transaction = viewOf(OURS, phase);
     for (const published of UPGRADE_PHASES.map((other) => statusOf(THEIRS, other, { startedAt: EARLIER }))) {
@@ -188,7 +188,7 @@ Deno.test("decideMirror(): what the intent names, or is on its way, is newer tha
   }
 });
 
-Deno.test("decideMirror(): one UUID with other content is another attempt", () => {
+Deno.test("decideMirror() treats the same UUID with different content as another attempt", () => {
   const reused = attemptOf(1, { targetVersion: "3.0.0" });
   const published = statusOf(reused, "failed");
   const transaction = viewOf(OURS, "committed");
@@ -196,7 +196,7 @@ Deno.test("decideMirror(): one UUID with other content is another attempt", () =
   assertEquals(decide({ transaction, published, intent: identityOf(transaction.status) }), "write");
 });
 
-Deno.test("decideMirror(): an intent rejected by revision is newer only while it is the intent", () => {
+Deno.test("decideMirror() keeps a rejection by revision only while that intent is current", () => {
   const { attemptId: _id, attemptDigest: _digest, ...rest } = statusOf(THEIRS, "failed", { startedAt: EARLIER });
   const published = { ...rest, rejectedRevision: 8 };
   const transaction = viewOf(OURS, "committed");
@@ -204,7 +204,7 @@ Deno.test("decideMirror(): an intent rejected by revision is newer only while it
   assertEquals(decide({ transaction, published, intent: identityOf({ rejectedRevision: 9 }) }), "write");
 });
 
-Deno.test("decideMirror(): of two that nobody wants any more, one that never ended is a leftover, else the later one is newer", () => {
+Deno.test("decideMirror() prefers the later of two unwanted attempts, unless it never finished", () => {
   for (const phase of ENDED) {
     const transaction = viewOf(OURS, phase);
     for (const other of UPGRADE_PHASES) {
@@ -234,7 +234,7 @@ Deno.test("decideMirror() converges: the next poll writes nothing", () => {
   }
 });
 
-Deno.test("decideMirror(): without any transaction a leftover is ended, what is wanted or has ended stays", () => {
+Deno.test("decideMirror() ends a leftover without a transaction, and keeps a wanted or finished status", () => {
   for (const phase of UPGRADE_PHASES) {
     const published = statusOf(THEIRS, phase);
     const facts = { published, transaction: null };
@@ -244,7 +244,7 @@ Deno.test("decideMirror(): without any transaction a leftover is ended, what is 
   }
 });
 
-Deno.test("decideMirror(): a leftover that was only announced was withdrawn, any other lost its transaction", () => {
+Deno.test("decideMirror() marks a leftover withdrawn if it was only announced, and lost otherwise", () => {
   const end = (phase: "preparing" | "starting") => {
     const facts = { deviceId: DEVICE_ID, transaction: null, intent: null, forwarding: null, lastDrain: null };
     const decision = decideMirror({ ...facts, published: statusOf(THEIRS, phase), nowMs: Date.parse(LATER) });

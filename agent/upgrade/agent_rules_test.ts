@@ -34,7 +34,7 @@ function invalid(intent: AgentIntent) {
   return intent;
 }
 
-Deno.test("readIntent() keeps the document as it came and takes the digest over all of it", () => {
+Deno.test("readIntent() keeps the document unchanged and digests all of it", () => {
   const document = { ...attemptOf(1), note: { newer: true } };
   const intent = readIntent(bytesOf(document), 7);
   if (intent.kind !== "attempt") throw new Error(intent.error);
@@ -52,7 +52,7 @@ Deno.test("readIntent() distinguishes attempts that share a UUID but differ in c
   assertEquals(readIntent(bytesOf(attemptOf(1)), 3).identity, first.identity);
 });
 
-Deno.test("readIntent() identifies by revision what has no valid UUID", () => {
+Deno.test("readIntent() identifies an intent without a valid UUID by its revision", () => {
   for (const value of [new Uint8Array(), bytesOf("x"), bytesOf(null), bytesOf([1]), new Uint8Array([0xff])]) {
     const intent = invalid(readIntent(value, 9));
     assertEquals(intent.reason, "InvalidIntent");
@@ -65,7 +65,7 @@ Deno.test("readIntent() identifies by revision what has no valid UUID", () => {
   assertEquals(intent.identity, identityOf({ rejectedRevision: 9 }));
 });
 
-Deno.test("readIntent() keeps a valid UUID of what is wrong otherwise, and names the field", () => {
+Deno.test("readIntent() keeps the UUID of an otherwise invalid intent, and names the field", () => {
   const cases: [string, Partial<Record<keyof ReturnType<typeof attemptOf>, unknown>>][] = [
     ["targetVersion", { targetVersion: "../1" }],
     ["targetVersion", { targetVersion: "1.0.0".padEnd(65, "0") }],
@@ -89,7 +89,7 @@ Deno.test("readIntent() refuses a newer schema", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`readIntent() of ${ATTEMPT_MAX_BYTES + extra} bytes`, () => {
+  Deno.test(`readIntent() applies its size limit to ${ATTEMPT_MAX_BYTES + extra} bytes`, () => {
     const text = JSON.stringify(attemptOf(1)).padEnd(ATTEMPT_MAX_BYTES + extra, " ");
     const intent = readIntent(new TextEncoder().encode(text), 9);
     assertEquals(intent.kind, extra > 0 ? "invalid" : "attempt");
@@ -131,14 +131,14 @@ function brief(decision: IntentDecision): string {
 
 const OTHER = attemptOf(2);
 
-Deno.test("decideIntent() forwards an attempt for this device when nothing is in its way", () => {
+Deno.test("decideIntent() forwards an attempt for this device when nothing blocks it", () => {
   assertEquals(brief(decide(attemptOf(1))), "forward");
   for (const phase of ["committed", "failed"] as const) {
     assertEquals(brief(decide(attemptOf(1), { updater: updaterStateOf(viewOf(OTHER, phase)) })), "forward");
   }
 });
 
-Deno.test("decideIntent() rejects what is not for this device", () => {
+Deno.test("decideIntent() rejects an attempt that is not meant for this device", () => {
   const cases: [Partial<AgentUpgradeAttempt>, string][] = [
     [{ deviceId: "device-2" }, "reject WrongDevice policy"],
     [{ arch: "aarch64" }, "reject WrongArchitecture policy"],
@@ -149,12 +149,12 @@ Deno.test("decideIntent() rejects what is not for this device", () => {
   for (const [overrides, expected] of cases) assertEquals(brief(decide(attemptOf(1, overrides))), expected);
 });
 
-Deno.test("decideIntent() rejects a UUID that the updater has with other content", () => {
+Deno.test("decideIntent() rejects a UUID that the updater knows with different content", () => {
   const updater = updaterStateOf(viewOf(attemptOf(1), "failed"));
   assertEquals(brief(decide(attemptOf(1, { targetVersion: "3.0.0" }), { updater })), "reject UuidReused policy");
 });
 
-Deno.test("decideIntent() never sends again what the updater knows, in whatever phase", () => {
+Deno.test("decideIntent() never resends an attempt that the updater knows, in any phase", () => {
   const phases = ["preparing", "activating", "committed", "rolling-back", "failed", "rollback-failed"] as const;
   for (const phase of phases) {
     assertEquals(brief(decide(attemptOf(1), { updater: updaterStateOf(viewOf(attemptOf(1), phase)) })), "known");
@@ -172,11 +172,11 @@ Deno.test("decideIntent() never resends an attempt whose final status is in NATS
   assertEquals(brief(decide(document, { published: { ...rest, rejectedRevision: 4 } })), "reject InvalidUuid policy");
 });
 
-Deno.test("decideIntent() sends again what was published as preparing and never reached the updater", () => {
+Deno.test("decideIntent() resends a preparing attempt that never reached the updater", () => {
   assertEquals(brief(decide(attemptOf(1), { published: statusOf(attemptOf(1), "preparing") })), "forward");
 });
 
-Deno.test("decideIntent() does not send again what an updater without a journal had accepted", () => {
+Deno.test("decideIntent() does not resend an accepted attempt to an updater without a journal", () => {
   for (const phase of ["stopping", "starting", "rolling-back"] as const) {
     const published = statusOf(attemptOf(1), phase);
     assertEquals(brief(decide(attemptOf(1), { published })), "reject TransactionLost internal");
@@ -205,7 +205,7 @@ Deno.test("decideIntent() defers everything while the updater is down, busy or q
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`decideIntent() with a clock ${extra} ms from its bounds`, () => {
+  Deno.test(`decideIntent() checks a clock that is ${extra} ms from its limits`, () => {
     const earliest = decide(attemptOf(1), { nowMs: CLOCK_EARLIEST_MS + extra });
     assertEquals(brief(earliest), extra < 0 ? "defer ClockInsane" : "forward");
     for (const sign of [1, -1]) {
@@ -214,13 +214,13 @@ for (const extra of [-1, 0, 1]) {
     }
   });
 
-  Deno.test(`decideIntent() with ${extra} bytes more than it needs`, () => {
+  Deno.test(`decideIntent() checks free space with ${extra} bytes to spare`, () => {
     const decision = decide(attemptOf(1), { freeBytes: 1_000 + INSTALL_RESERVE_BYTES + extra });
     assertEquals(brief(decision), extra < 0 ? "defer DiskLow" : "forward");
   });
 }
 
-Deno.test("decideIntent() does not wait for a skew that cannot be known", () => {
+Deno.test("decideIntent() does not defer when the clock skew is unknown", () => {
   assertEquals(brief(decide(attemptOf(1), { clockSkewMs: null })), "forward");
 });
 
@@ -251,20 +251,20 @@ function refused(code: UpdaterErrorCode, retryable: boolean): string {
   return outcome.kind === "defer" ? `deferred ${outcome.reason}` : outcome.kind;
 }
 
-Deno.test("judgeResponse(): the updater's transaction is the attempt", () => {
+Deno.test("judgeResponse() recognizes the attempt in the updater's transaction", () => {
   for (const phase of ["committed", "failed", "rollback-failed"] as const) {
     const state = updaterStateOf(viewOf(attemptOf(1), phase));
     assertEquals(judgeResponse(INTENT, { ok: true, state }).kind, "accepted");
   }
 });
 
-Deno.test("judgeResponse(): the attempt ran earlier", () => {
+Deno.test("judgeResponse() recognizes an attempt that ran earlier", () => {
   const state = updaterStateOf(viewOf(attemptOf(2), "committed"));
   const outcome = { attemptId: uuidOf(1), attemptDigest: INTENT.digest, phase: "failed", at: STARTED_AT } as const;
   assertEquals(judgeResponse(INTENT, { ok: true, state, outcome }), { kind: "replayed", outcome });
 });
 
-Deno.test("judgeResponse(): an answer for another attempt settles nothing", () => {
+Deno.test("judgeResponse() settles nothing on an answer for another attempt", () => {
   const outcome = { attemptId: uuidOf(1), attemptDigest: "f".repeat(64), phase: "failed", at: STARTED_AT } as const;
   for (const state of [updaterStateOf(), updaterStateOf(viewOf(attemptOf(2), "committed"))]) {
     assertEquals(judgeResponse(INTENT, { ok: true, state }).kind, "defer");
@@ -272,7 +272,7 @@ Deno.test("judgeResponse(): an answer for another attempt settles nothing", () =
   }
 });
 
-Deno.test("judgeResponse(): a refusal is final or not by what the updater says, whatever its code", () => {
+Deno.test("judgeResponse() lets the updater say whether a refusal is final, whatever its code", () => {
   for (const code of UPDATER_ERROR_CODES) {
     assertEquals(refused(code, false), "reject");
     const reason =

@@ -7,7 +7,7 @@ import { UPDATER_AWAY_AFTER_MS, UPDATER_POLL_ACTIVE_MS, UPDATER_POLL_IDLE_MS } f
 
 const last = (seen: readonly string[], text: string) => () => seen.at(-1) === text;
 
-Deno.test("AgentUpgrades: a state that was asked for before the answer came decides nothing", () =>
+Deno.test("AgentUpgrades ignores a state that was requested before the answer arrived", () =>
   onDevice(async (device) => {
     const request = Promise.withResolvers<void>();
     const answer = Promise.withResolvers<void>();
@@ -26,7 +26,7 @@ Deno.test("AgentUpgrades: a state that was asked for before the answer came deci
     assertEquals([device.script.requests, device.script.began], [1, [uuidOf(1)]]);
   }));
 
-Deno.test("AgentUpgrades reads the intent itself before it overwrites what may be newer", async () => {
+Deno.test("AgentUpgrades rereads the intent before it overwrites a possibly newer status", async () => {
   const device = await new FakeDevice().prepare();
   await device.publish(statusOf(attemptOf(2), "failed", { startedAt: "2026-05-01T00:00:00.000Z" }));
   await device.intend(attemptOf(2));
@@ -37,7 +37,7 @@ Deno.test("AgentUpgrades reads the intent itself before it overwrites what may b
   await life.kill();
 });
 
-Deno.test("AgentUpgrades: an attempt refused as busy is sent as soon as the other transaction ends", () =>
+Deno.test("AgentUpgrades resends an attempt refused as busy once the other transaction ends", () =>
   onDevice(async (device) => {
     device.script.refuseNext = { code: "E_BUSY", retryable: true };
     device.script.onUpgrade = () => {
@@ -51,7 +51,7 @@ Deno.test("AgentUpgrades: an attempt refused as busy is sent as soon as the othe
     assertEquals(device.script.began, [uuidOf(1), uuidOf(2)]);
   }));
 
-Deno.test("AgentUpgrades: with a watch that reports nothing, the key is read when the running transaction ends", async () => {
+Deno.test("AgentUpgrades reads the key when a transaction ends, even if the watch is silent", async () => {
   const device = await new FakeDevice().prepare();
   device.script.place(attemptOf(1), "preparing");
   const life = await UpgradeLife.start(device, null, "beginning");
@@ -64,7 +64,7 @@ Deno.test("AgentUpgrades: with a watch that reports nothing, the key is read whe
   await life.kill();
 });
 
-Deno.test("AgentUpgrades: a final refusal waits while another transaction is active", () =>
+Deno.test("AgentUpgrades holds back a final refusal while another transaction is active", () =>
   onDevice(async (device) => {
     const seen = device.published();
     device.script.refuseNext = { code: "E_UNSUPPORTED_SCHEME", retryable: false };
@@ -78,7 +78,7 @@ Deno.test("AgentUpgrades: a final refusal waits while another transaction is act
     assertEquals(device.script.began, [uuidOf(1)]);
   }));
 
-Deno.test("AgentUpgrades: what was refused and is not the intent any more was withdrawn", () =>
+Deno.test("AgentUpgrades treats a refused attempt as withdrawn once it is no longer the intent", () =>
   onDevice(async (device) => {
     const seen = device.published();
     device.script.refuseNext = { code: "E_UNSUPPORTED_SCHEME", retryable: false };
@@ -92,7 +92,7 @@ Deno.test("AgentUpgrades: what was refused and is not the intent any more was wi
     assertEquals(seen.filter((text) => text.startsWith("2")), ["2 preparing", "2 failed Withdrawn"]);
   }));
 
-Deno.test("AgentUpgrades announces an attempt once, also over a restart", async () => {
+Deno.test("AgentUpgrades announces an attempt once, even across a restart", async () => {
   const device = await new FakeDevice().prepare();
   await device.publish(statusOf(attemptOf(1), "preparing"));
   device.script.refuseNext = { code: "E_NO_RESERVE", retryable: true };
@@ -103,7 +103,7 @@ Deno.test("AgentUpgrades announces an attempt once, also over a restart", async 
   await life.kill();
 });
 
-Deno.test("AgentUpgrades: an intent that went with its bucket is not wanted any more", () =>
+Deno.test("AgentUpgrades drops an intent that was lost with its bucket", () =>
   onDevice(async (device, life) => {
     device.updaterAway = true;
     await device.clock.advance(UPDATER_POLL_IDLE_MS);
@@ -118,7 +118,7 @@ Deno.test("AgentUpgrades: an intent that went with its bucket is not wanted any 
   }));
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`UpdaterMonitor after ${UPDATER_AWAY_AFTER_MS + extra} ms of silence`, () =>
+  Deno.test(`UpdaterMonitor judges the updater after ${UPDATER_AWAY_AFTER_MS + extra} ms of silence`, () =>
     onDevice(async (device, life) => {
       await device.clock.advance(0);
       const ending = new AbortController();

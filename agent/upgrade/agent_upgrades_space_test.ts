@@ -23,7 +23,7 @@ Deno.test("an installed binary needs no room, so that a release can be rolled ba
   assertEquals(await roomWith(BYTES, 0), null);
 });
 
-Deno.test("a binary that is missing or has other bytes needs room", async () => {
+Deno.test("a binary that is missing or has different content needs free space", async () => {
   for (const installed of [null, BYTES.slice(1), new Uint8Array(2_000)]) assertEquals(await roomWith(installed, 0), 0);
   assertEquals(await roomWith(null, 1e12), 1e12);
   assertEquals(await roomWith(null, null), null);

@@ -29,7 +29,7 @@ Deno.test("AgentUpgrades announces, sends once, and mirrors every phase to compl
     assertEquals([device.script.requests, device.script.began], [1, [uuidOf(1)]]);
   }));
 
-Deno.test("AgentUpgrades mirrors what ended while no agent ran, and what never had an intent", () =>
+Deno.test("AgentUpgrades mirrors transactions that ended with no agent running, or had no intent", () =>
   onDevice(async (device) => {
     device.script.place(attemptOf(1), "failed");
     await untilPhase(device, "1 failed");
@@ -50,7 +50,7 @@ Deno.test("AgentUpgrades causes no traffic on an idle device between periodic re
     assertEquals(writes, 0);
   }));
 
-Deno.test("AgentUpgrades: a replayed intent runs nothing again", () =>
+Deno.test("AgentUpgrades does not rerun a replayed intent", () =>
   onDevice(async (device) => {
     device.script.script = ["activating", "committed"];
     await device.intend(attemptOf(1));
@@ -63,7 +63,7 @@ Deno.test("AgentUpgrades: a replayed intent runs nothing again", () =>
     assertEquals(await phaseOf(device), "1 complete");
   }));
 
-Deno.test("AgentUpgrades: an old intent that comes again gets its outcome, and runs nothing", () =>
+Deno.test("AgentUpgrades answers an old intent with its outcome, without rerunning it", () =>
   onDevice(async (device) => {
     device.script.script = ["activating", "committed"];
     await device.intend(attemptOf(1));
@@ -79,7 +79,7 @@ Deno.test("AgentUpgrades: an old intent that comes again gets its outcome, and r
     assertEquals(await phaseOf(device), "1 complete");
   }));
 
-Deno.test("AgentUpgrades: intents while one runs are deferred visibly; the newest then runs, the others never", () =>
+Deno.test("AgentUpgrades visibly defers intents during an upgrade, then runs only the newest", () =>
   onDevice(async (device, life) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -97,7 +97,7 @@ Deno.test("AgentUpgrades: intents while one runs are deferred visibly; the newes
     assertEquals(device.script.began, [uuidOf(1), uuidOf(3)]);
   }));
 
-Deno.test("AgentUpgrades: an intent that came while the watch was deaf is read when the transaction ends", () =>
+Deno.test("AgentUpgrades reads an intent that the watch missed when the transaction ends", () =>
   onDevice(async (device, life) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -122,7 +122,7 @@ Deno.test("AgentUpgrades rejects with the UUID or the revision, and only once", 
     assertEquals(device.script.requests, 0);
   }));
 
-Deno.test("AgentUpgrades keeps a rejection back while a transaction is active", () =>
+Deno.test("AgentUpgrades holds back a rejection while a transaction is active", () =>
   onDevice(async (device) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -137,7 +137,7 @@ Deno.test("AgentUpgrades keeps a rejection back while a transaction is active", 
     assertEquals(await phaseOf(device), "2 failed WrongArchitecture");
   }));
 
-Deno.test("AgentUpgrades publishes what the updater refuses permanently, and tries again what it refuses for now", () =>
+Deno.test("AgentUpgrades publishes a permanent refusal, and retries after a temporary one", () =>
   onDevice(async (device, life) => {
     device.script.refuseNext = { code: "E_UNSUPPORTED_SCHEME", retryable: false };
     await device.intend(attemptOf(1));
@@ -152,7 +152,7 @@ Deno.test("AgentUpgrades publishes what the updater refuses permanently, and tri
     assertEquals(life.loop.deferred, undefined);
   }));
 
-Deno.test("AgentUpgrades rejects a UUID that was used with other content", () =>
+Deno.test("AgentUpgrades rejects a UUID that was used with different content", () =>
   onDevice(async (device) => {
     device.script.script = ["activating", "committed"];
     await device.intend(attemptOf(1));
@@ -168,7 +168,7 @@ Deno.test("AgentUpgrades rejects a UUID that was used with other content", () =>
     assertEquals([await phaseOf(device), device.script.began.length], ["1 failed UuidReused", 2]);
   }));
 
-Deno.test("AgentUpgrades defers while the clock is insane, the disk is low or the updater is quarantined", () =>
+Deno.test("AgentUpgrades defers while the clock is wrong, the disk is low or the updater is quarantined", () =>
   onDevice(async (device, life) => {
     const untilDeferred = (reason: string) => device.until(reason, () => life.loop.deferred?.reason === reason);
     device.freeBytes = 0;
@@ -191,7 +191,7 @@ Deno.test("AgentUpgrades defers while the clock is insane, the disk is low or th
     assertEquals(device.script.requests, 1);
   }));
 
-Deno.test("AgentUpgrades: an updater that is down changes nothing, is reported, and loses no intent", () =>
+Deno.test("AgentUpgrades reports an updater that is down, changes nothing, and keeps the intent", () =>
   onDevice(async (device, life) => {
     device.script.place(attemptOf(1), "committed");
     await untilPhase(device, "1 complete");
@@ -207,7 +207,7 @@ Deno.test("AgentUpgrades: an updater that is down changes nothing, is reported, 
     assertEquals([life.blockers.text(), life.updater.summary?.version], [undefined, "1.0.0"]);
   }));
 
-Deno.test("AgentUpgrades: a corrupt answer of the updater is reported and crashes nothing", () =>
+Deno.test("AgentUpgrades reports a corrupt answer from the updater without crashing", () =>
   onDevice(async (device, life) => {
     for (const answer of [{ protocol: 1 }, "text", { protocol: 1, ok: true, state: {} }]) {
       device.script.answerStatusWith = answer;
@@ -217,7 +217,7 @@ Deno.test("AgentUpgrades: a corrupt answer of the updater is reported and crashe
     }
   }));
 
-Deno.test("AgentUpgrades: a journal of another device is reported and not mirrored", () =>
+Deno.test("AgentUpgrades reports another device's journal without mirroring it", () =>
   onDevice(async (device, life) => {
     device.script.place(attemptOf(1, { deviceId: "device-2" }), "committed");
     await device.until("report", () => life.blockers.text() !== undefined);
@@ -228,7 +228,7 @@ Deno.test("AgentUpgrades: a journal of another device is reported and not mirror
     assertEquals(await phaseOf(device), "none");
   }));
 
-Deno.test("AgentUpgrades: a killed agent's successor sends what was announced and never sent, once", async () => {
+Deno.test("AgentUpgrades sends an announced but unsent attempt once after the agent is killed", async () => {
   const device = await new FakeDevice().prepare();
   await device.publish(statusOf(attemptOf(1), "preparing"));
   await device.intend(attemptOf(1));
@@ -246,7 +246,7 @@ Deno.test("AgentUpgrades: a killed agent's successor sends what was announced an
   await next.kill();
 });
 
-Deno.test("AgentUpgrades does not send again what an updater that lost its journal had accepted", async () => {
+Deno.test("AgentUpgrades does not resend an accepted attempt after the updater loses its journal", async () => {
   const device = await new FakeDevice().prepare();
   await device.publish(statusOf(attemptOf(1), "starting"));
   await device.intend(attemptOf(1));
@@ -256,7 +256,7 @@ Deno.test("AgentUpgrades does not send again what an updater that lost its journ
   await life.kill();
 });
 
-Deno.test("AgentUpgrades: an updater killed in the middle of a request is asked again and runs nothing twice", () =>
+Deno.test("AgentUpgrades asks again if the updater is killed mid-request, and nothing runs twice", () =>
   onDevice(async (device) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -269,7 +269,7 @@ Deno.test("AgentUpgrades: an updater killed in the middle of a request is asked 
   }));
 
 for (const lost of ["applied", "not-applied"] as const) {
-  Deno.test(`AgentUpgrades: a status write without an answer (${lost}) is read again, nothing is lost`, () =>
+  Deno.test(`AgentUpgrades rereads an unanswered status write (${lost}) and loses nothing`, () =>
     onDevice(async (device, life) => {
       life.bus.loseNextAnswer = lost;
       device.script.script = ["activating", "committed"];
@@ -279,7 +279,7 @@ for (const lost of ["applied", "not-applied"] as const) {
     }));
 }
 
-Deno.test("AgentUpgrades: a full bucket costs an attempt nothing but time", () =>
+Deno.test("AgentUpgrades only delays an attempt when the bucket is full", () =>
   onDevice(async (device, life) => {
     let full = true;
     const answer = life.bus.answer.bind(life.bus);
@@ -302,7 +302,7 @@ Deno.test("AgentUpgrades: a full bucket costs an attempt nothing but time", () =
     assertEquals(device.script.requests, 1);
   }));
 
-Deno.test("AgentUpgrades: NATS down for longer than a whole upgrade; its end is published when NATS is back", () =>
+Deno.test("AgentUpgrades publishes the result after a NATS outage that outlasts the upgrade", () =>
   onDevice(async (device, life) => {
     await device.intend(attemptOf(1));
     await untilBegan(device, 1);
@@ -317,7 +317,7 @@ Deno.test("AgentUpgrades: NATS down for longer than a whole upgrade; its end is 
     await untilPhase(device, "1 failed NeverReady");
   }));
 
-Deno.test("AgentUpgrades: status and intent buckets recreated lose nothing that still matters", () =>
+Deno.test("AgentUpgrades recovers when the status and intent buckets are recreated", () =>
   onDevice(async (device) => {
     device.script.place(attemptOf(1), "committed");
     await untilPhase(device, "1 complete");
@@ -330,7 +330,7 @@ Deno.test("AgentUpgrades: status and intent buckets recreated lose nothing that 
     await untilPhase(device, "2 complete");
   }));
 
-Deno.test("AgentUpgrades: a withdrawn intent is not sent when the updater comes back", () =>
+Deno.test("AgentUpgrades does not send a withdrawn intent when the updater comes back", () =>
   onDevice(async (device, life) => {
     device.updaterAway = true;
     await device.clock.advance(2 * UPDATER_POLL_IDLE_MS);
@@ -343,7 +343,7 @@ Deno.test("AgentUpgrades: a withdrawn intent is not sent when the updater comes 
     assertEquals([device.script.requests, await phaseOf(device)], [0, "none"]);
   }));
 
-Deno.test("AgentUpgrades: an intent withdrawn after its announcement ends as failed", () =>
+Deno.test("AgentUpgrades fails an intent that is withdrawn after its announcement", () =>
   onDevice(async (device, life) => {
     device.script.refuseNext = { code: "E_NO_RESERVE", retryable: true };
     await device.intend(attemptOf(1));
@@ -355,7 +355,7 @@ Deno.test("AgentUpgrades: an intent withdrawn after its announcement ends as fai
     assertEquals(device.script.began, []);
   }));
 
-Deno.test("AgentUpgrades: the end of the transaction overwrites a leftover announcement", async () => {
+Deno.test("AgentUpgrades overwrites a leftover announcement when the transaction ends", async () => {
   const device = await new FakeDevice().prepare();
   await device.publish(statusOf(attemptOf(2), "preparing"));
   device.script.place(attemptOf(1), "committed");

@@ -98,7 +98,7 @@ Deno.test("IntentCache ignores a read that is older than an informer event", () 
     assertEquals(idOf(watch), null);
   }));
 
-Deno.test("IntentCache gets back an intent that a read from a lagging replica has undone", () =>
+Deno.test("IntentCache recovers an intent that a read from a lagging replica undid", () =>
   watching(async (bucket, watch, clock) => {
     bucket.listing = [{ kind: "entry", entry: entryOf(2, 2) }, { kind: "current" }];
     await settle();

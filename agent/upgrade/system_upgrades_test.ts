@@ -53,7 +53,7 @@ Deno.test("SystemUpgrades reports a success at once, and its heartbeat when the 
     assert((await device.status(1))?.firstHeartbeat !== undefined);
   }));
 
-Deno.test("SystemUpgrades survives the reboot: another agent finds the run, and nothing is sent twice", async () => {
+Deno.test("SystemUpgrades resumes the run in a new agent after the reboot, and sends nothing twice", async () => {
   const device = await new FakeSystemDevice().prepare();
   const before = new SystemUpgradeLife(device);
   await device.intend(1);
@@ -73,7 +73,7 @@ Deno.test("SystemUpgrades survives the reboot: another agent finds the run, and 
   }
 });
 
-Deno.test("SystemUpgrades takes the heartbeat of a second boot where the first one ended before it sent any", async () => {
+Deno.test("SystemUpgrades uses the second boot's heartbeat if the first boot sent none", async () => {
   const device = await new FakeSystemDevice().prepare();
   const before = new SystemUpgradeLife(device);
   await device.intend(1);
@@ -106,7 +106,7 @@ Deno.test("SystemUpgrades keeps the first heartbeat that an earlier process reco
   await after.kill();
 });
 
-Deno.test("SystemUpgrades answers duplicates and replays, also of a run before the last one, without a second run", () =>
+Deno.test("SystemUpgrades answers duplicates and replays, even of older runs, without rerunning them", () =>
   onDevice(async (device) => {
     await device.intend(1);
     await device.until("the run", () => device.ledger.began.length === 1);
@@ -126,7 +126,7 @@ Deno.test("SystemUpgrades answers duplicates and replays, also of a run before t
     assertEquals(device.ledger.began, [runUid(1), runUid(2)]);
   }));
 
-Deno.test("SystemUpgrades rejects what it cannot read, what is not its own, and what the updater cannot do", () =>
+Deno.test("SystemUpgrades rejects unreadable, misaddressed and unsupported attempts", () =>
   onDevice(async (device) => {
     await device.write(1, new TextEncoder().encode("{"));
     await device.untilStatus(1, "failed", "InvalidAttempt");
@@ -164,7 +164,7 @@ Deno.test("SystemUpgrades defers with a visible reason, and continues by itself"
     await device.until("no deferral", () => life.loop.deferred === undefined);
   }));
 
-Deno.test("SystemUpgrades lets an attempt expire with what it waited for, by a clock that can be right", () =>
+Deno.test("SystemUpgrades expires an attempt by a plausible clock, and says what it waited for", () =>
   onDevice(async (device) => {
     device.updaterAway = true;
     await device.intend(1, { expiresAt: new Date(device.clock.nowMs() + 60_000).toISOString() });
@@ -173,7 +173,7 @@ Deno.test("SystemUpgrades lets an attempt expire with what it waited for, by a c
     assertEquals(device.ledger.requests, 0);
   }));
 
-Deno.test("SystemUpgrades waits for a clock that was never set, and neither expires nor forwards by it", () =>
+Deno.test("SystemUpgrades neither expires nor forwards an attempt while the clock is unset", () =>
   onDevice(async (device, life) => {
     const setMs = device.clock.nowMs();
     device.clock.setNowMs(CLOCK_EARLIEST_MS - 3_600_000);
@@ -184,7 +184,7 @@ Deno.test("SystemUpgrades waits for a clock that was never set, and neither expi
     await device.until("the run", () => device.ledger.began.length === 1);
   }));
 
-Deno.test("SystemUpgrades never sends what a lost ledger may have run", async () => {
+Deno.test("SystemUpgrades never sends an attempt that may have run before the ledger was lost", async () => {
   const device = await new FakeSystemDevice().prepare();
   const before = new SystemUpgradeLife(device);
   await device.intend(1);
@@ -225,7 +225,7 @@ Deno.test("SystemUpgrades turns permanent refusals into failures, each with its 
     }
   }));
 
-Deno.test("SystemUpgrades lets the server's clock say when an attempt has expired, not the updater's", () =>
+Deno.test("SystemUpgrades judges expiry by the server's clock, not the updater's", () =>
   onDevice(async (device, life) => {
     const refusal = { code: "E_EXPIRED", retryable: false } as const;
     device.ledger.refuseNext = refusal;
@@ -240,7 +240,7 @@ Deno.test("SystemUpgrades lets the server's clock say when an attempt has expire
     assertStringIncludes(detail ?? "", "ClockInsane: refused by the test");
   }));
 
-Deno.test("SystemUpgrades believes the updater that an attempt has expired where the server's clock is not known", () =>
+Deno.test("SystemUpgrades trusts the updater on expiry when the server's clock is unknown", () =>
   onDevice(async (device, life) => {
     life.bus.clockSkewMs = () => Promise.resolve(null);
     device.ledger.refuseNext = { code: "E_EXPIRED", retryable: false };
@@ -262,7 +262,7 @@ Deno.test("SystemUpgrades survives a NATS outage and catches up afterwards", () 
     await device.untilStatus(1, "failed", "UpgradeFailed");
   }));
 
-Deno.test("SystemUpgrades works where an operator that is older has not made the buckets yet", async () => {
+Deno.test("SystemUpgrades works when an older operator has not created the buckets", async () => {
   const device = new FakeSystemDevice();
   const life = new SystemUpgradeLife(device);
   await device.clock.advance(10 * UPDATER_POLL_IDLE_MS);

@@ -31,7 +31,7 @@ function replaceTest(name: string, test: (world: WorkloadWorld) => Promise<void>
 
 const stops = (world: WorkloadWorld) => world.changes().filter((call) => call === "stop web-1.app").length;
 
-replaceTest("a program that is not there brings the old container back, and is not tried forever", async (world) => {
+replaceTest("a missing program restores the old container, and is not retried forever", async (world) => {
   const [old] = world.engine.all;
   world.engine.broken.set("web-1.app_next", 'exec: "/bin/srve": no such file or directory');
   world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
@@ -58,7 +58,7 @@ replaceTest("a program that is not there brings the old container back, and is n
   assertEquals(world.engine.all.length, 2);
 });
 
-replaceTest("a port that moves from one container to another gets there at once", async (world) => {
+replaceTest("a port moves from one container to another without delay", async (world) => {
   world.desire([entryOf(1, [OLD]), entryOf(2, [OLD])]);
   await world.until("both", () => world.running().length === 2);
   const holder = world.engine.named("web-2.app")?.id;
@@ -71,7 +71,7 @@ replaceTest("a port that moves from one container to another gets there at once"
   assertEquals(world.running(), ["web-1.app", "web-2.app"]);
 });
 
-replaceTest("what was rolled back is known to the next agent", async (world) => {
+replaceTest("the next agent remembers a rollback", async (world) => {
   world.engine.broken.set("web-1.app_next", "no such file or directory");
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
@@ -86,7 +86,7 @@ replaceTest("what was rolled back is known to the next agent", async (world) => 
   assertEquals(stops(world), 1);
 });
 
-replaceTest("a container that ends right after starting is rolled back", async (world) => {
+replaceTest("a container that exits right after starting is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.engine.after = (_, what) => {
     if (what === "start web-1.app_next") world.engine.exit(world.engine.named("web-1.app_next")?.id ?? "", 3);
@@ -97,7 +97,7 @@ replaceTest("a container that ends right after starting is rolled back", async (
   assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
 });
 
-replaceTest("a container that Podman starts again right after starting is rolled back", async (world) => {
+replaceTest("a container that Podman restarts right after it starts is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
@@ -108,7 +108,7 @@ replaceTest("a container that Podman starts again right after starting is rolled
   assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
 });
 
-replaceTest("a container that is no longer running when its time is up is rolled back", async (world) => {
+replaceTest("a container that has stopped by the end of its trial is rolled back", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
@@ -143,7 +143,7 @@ replaceTest("with a health check, the old container stays until it succeeds", as
   assert(world.engine.all.every(({ id }) => id !== old?.id));
 });
 
-replaceTest("a health check that fails, or never says anything, brings the old container back", async (world) => {
+replaceTest("a failing or silent health check restores the old container", async (world) => {
   const [old] = world.engine.all;
   for (const [index, health] of (["unhealthy", "starting"] as const).entries()) {
     world.engine.after = (_, what) => {
@@ -170,7 +170,7 @@ replaceTest("an agent that is asked to stop does not wait for a health check", a
   assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
 });
 
-replaceTest("where neither starts, both are tried until one does", async (world) => {
+replaceTest("if neither container starts, both are retried until one does", async (world) => {
   world.engine.broken.set("web-1.app_next", "no such file or directory");
   world.engine.broken.set("web-1.app", "bind: address already in use");
   world.desire([entryOf(1, [NEW], 2)]);
@@ -199,7 +199,7 @@ async function replacementCalls(world: WorkloadWorld): Promise<number> {
   return world.engine.calls.length - first;
 }
 
-Deno.test("a replacement: an agent that is asked to stop at any moment leaves a container that runs", async () => {
+Deno.test("a replacement leaves a running container whenever the agent is stopped", async () => {
   let calls = 0;
   await withOld(async (world) => void (calls = await replacementCalls(world)));
   assert(calls > 8, `${calls} calls`);
@@ -225,13 +225,13 @@ Deno.test("a replacement: an agent that is asked to stop at any moment leaves a 
   }
 });
 
-Deno.test("a replacement: the longest stop and the proof of the new container fit into a drain", () => {
+Deno.test("a replacement's longest stop and verification fit within a drain", () => {
   // The old container takes all its time, or the new one does when it is rolled back; never both in one drain.
   assertLess(CONTAINER_STOP_MAX_S * 1_000 + CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS);
 });
 
 replaceTest(
-  "where the old container does not stop within the drain, it is still there to be started",
+  "an old container that does not stop within the drain is kept, so it can be restarted",
   async (world) => {
     const [old] = world.engine.all;
     world.engine.before = (_, what) => what === "stop web-1.app" ? new Promise(() => {}) : undefined;

@@ -6,12 +6,12 @@ import { containerSpec, ownershipOf, specDigests } from "./container_labels.ts";
 
 const [FULL, BARE] = podmanV0(workload, "").containers as [WorkloadContainer, WorkloadContainer];
 
-Deno.test("specDigests(): version 1 is what devices have in their labels, and never changes", () => {
+Deno.test("specDigests() keeps version 1 stable, since devices have it in their labels", () => {
   assertEquals(specDigests(FULL), { v1: "8ed6e6f21dba0f698ebb11150bbfcd3a019f28d9d1ca19b92a6933ab2314085d" });
   assertEquals(specDigests(BARE), { v1: "089b0b1bd352635b8f4dceaef045bdddc62f8254764148843d61ac375edec0ce" });
 });
 
-Deno.test("specDigests(): every member but the pull policy makes another container", () => {
+Deno.test("specDigests() changes with every field except the pull policy", () => {
   const changes: Partial<WorkloadContainer>[] = [
     { image: "localhost/metrics:2" },
     { entrypoint: ["/bin/other"] },
@@ -35,7 +35,7 @@ Deno.test("specDigests(): every member but the pull policy makes another contain
   assertEquals(specDigests({ ...BARE, env: { A: "1", B: "2" } }), specDigests({ ...BARE, env: { B: "2", A: "1" } }));
 });
 
-Deno.test("containerSpec(): ownership labels override the deployment's labels", () => {
+Deno.test("containerSpec() lets ownership labels override the deployment's labels", () => {
   const app = containerOf("app", { labels: { team: "shop" } });
   const owner = ownerOf(entryOf(1, [app], 4), app);
   const spec = containerSpec(app, owner, "web-1.app");

@@ -320,7 +320,7 @@ Deno.test("a container with a damaged image comes back if its next version fails
     }
   }));
 
-Deno.test("a next version with the same damaged layer replaces a container only once that cannot run", () =>
+Deno.test("a new version with the same damaged layer replaces a container only once it cannot run", () =>
   sharingDamage([], async (world, id) => {
     desire(world, app({ image: TWO }));
     world.begin();

@@ -18,7 +18,7 @@ const A = uuidOf(1);
 const B = uuidOf(2);
 const BOTH = apply(NOTHING_HELD, entry(A), entry(B), generation(5, 2)).held;
 
-Deno.test("applySnapshot() adds, changes and removes what a complete snapshot says", () => {
+Deno.test("applySnapshot() adds, changes and removes workloads to match a complete snapshot", () => {
   const change = apply(BOTH, entry(A, 2), entry(uuidOf(3)), generation(6, 2));
   assertEquals(change.added, [uuidOf(3)]);
   assertEquals(change.changed, [A]);
@@ -32,7 +32,7 @@ Deno.test("applySnapshot() removes everything when the generation says that noth
   assertEquals(apply(BOTH, generation(6, 0)).removed, [A, B]);
 });
 
-Deno.test("applySnapshot() removes nothing without the generation: the bucket was emptied or made again", () => {
+Deno.test("applySnapshot() removes nothing without a generation, as in an emptied or recreated bucket", () => {
   const change = apply(BOTH);
   assertEquals([change.removed, change.kept], [[], [A, B]]);
   assertEquals(change.held, { ...BOTH, whole: false });
@@ -45,7 +45,7 @@ Deno.test("applySnapshot() still adds and changes without the generation", () =>
   assertEquals(change.held.entries.size, 3);
 });
 
-Deno.test("applySnapshot() removes nothing when the generation counts other entries", () => {
+Deno.test("applySnapshot() removes nothing when the generation's entry count differs", () => {
   for (const count of [0, 2]) {
     const change = apply(BOTH, entry(A), generation(6, count));
     assertEquals([change.removed, change.kept], [[], [B]]);
@@ -54,7 +54,7 @@ Deno.test("applySnapshot() removes nothing when the generation counts other entr
   }
 });
 
-Deno.test("applySnapshot() removes nothing by an older generation: the bucket was restored from a backup", () => {
+Deno.test("applySnapshot() removes nothing for an older generation, as after a restore", () => {
   assertEquals(apply(BOTH, entry(A), generation(4, 1)).removed, []);
   assertEquals(apply(BOTH, entry(A), generation(5, 1)).removed, [B]);
 });
@@ -65,7 +65,7 @@ Deno.test("applySnapshot() keeps the workload of an entry that cannot be read, a
   assertEquals([change.removed, change.kept, change.incomplete], [[], [B], undefined]);
 });
 
-Deno.test("readSnapshot() does not take an entry whose key names another deployment", () => {
+Deno.test("readSnapshot() rejects an entry whose key names another deployment", () => {
   const swapped = { key: `${DEVICE_ID}.${B}`, value: entry(A).value };
   const { entries, unreadable } = readSnapshot(DEVICE_ID, [swapped]);
   assertEquals(entries.size, 0);
@@ -78,7 +78,7 @@ Deno.test("readSnapshot() treats an unreadable generation as missing", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`readSnapshot() of ${DESIRED_ENTRIES_MAX + extra} entries`, () => {
+  Deno.test(`readSnapshot() applies its limit to ${DESIRED_ENTRIES_MAX + extra} entries`, () => {
     const values = Array.from({ length: DESIRED_ENTRIES_MAX + extra }, (_, index) => ({
       key: `${DEVICE_ID}.${index}`,
       value: bytesOf("unreadable counts too"),

@@ -48,7 +48,7 @@ Deno.test("only the most recently used of the pulled images are kept", async () 
   });
 });
 
-Deno.test("an image stays while a snapshot proves nothing, and while someone else's container uses it", async () => {
+Deno.test("an image is kept while the snapshot is inconclusive or a foreign container uses it", async () => {
   await WorkloadWorld.use(async (world) => {
     world.begin();
     await deploy(world, 1);

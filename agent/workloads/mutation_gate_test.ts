@@ -12,7 +12,7 @@ Deno.test("MutationGate admits nothing before it is opened and after it is close
   assertEquals(await gate.run(mutation), { admitted: false });
 });
 
-Deno.test("MutationGate is idle when the last mutation has ended, whether well or not", async () => {
+Deno.test("MutationGate is idle once the last mutation has succeeded or failed", async () => {
   const gate = new MutationGate();
   await gate.idle();
   gate.open();

@@ -30,13 +30,13 @@ function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
   return planContainers(DEVICE_ID, held, containers).slots.flatMap(({ steps }) => steps.map(shown));
 }
 
-Deno.test("planContainers(): a missing container is pulled, created and started", () => {
+Deno.test("planContainers() pulls, creates and starts a missing container", () => {
   assertEquals(steps(heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
   const always = entryOf(1, [containerOf("app", { pullPolicy: "always" })]);
   assertEquals(steps(heldOf([always]))[0], "pull always");
 });
 
-Deno.test("planContainers(): what runs as desired is not touched, whatever the generation", () => {
+Deno.test("planContainers() leaves an up-to-date container alone, whatever the generation", () => {
   assertEquals(steps(heldOf([WEB]), RUNNING), []);
   assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), RUNNING), []);
   assertEquals(steps(heldOf([entryOf(1, [{ ...APP, pullPolicy: "always" }], 2)]), RUNNING), []);
@@ -46,7 +46,7 @@ Deno.test("planContainers(): what runs as desired is not touched, whatever the g
   assertEquals(steps(heldOf([entryOf(1, [spelt], 2)]), RUNNING), []);
 });
 
-Deno.test("planContainers(): what serves is replaced in one step", () => {
+Deno.test("planContainers() replaces a running container in one step", () => {
   const changed = entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2);
   assertEquals(steps(heldOf([changed]), RUNNING), ["pull missing", `replace ${RUNNING.id} new`]);
   // It is down and should not be: it serves while the image is on its way, and is what may have to come back.
@@ -58,7 +58,7 @@ Deno.test("planContainers(): what serves is replaced in one step", () => {
   ]);
 });
 
-Deno.test("planContainers(): a container that completed or never ran is removed before its successor starts", () => {
+Deno.test("planContainers() removes a completed or never-run container before its successor starts", () => {
   const job = containerOf("app", { restartPolicy: "on-failure" });
   const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
@@ -74,7 +74,7 @@ Deno.test("planContainers(): a container that completed or never ran is removed 
   }
 });
 
-Deno.test("planContainers(): an interrupted replacement resumes where it stopped", () => {
+Deno.test("planContainers() resumes an interrupted replacement where it stopped", () => {
   const image = containerOf("app", { image: "localhost/app:2" });
   const changed = entryOf(1, [image], 2);
   const held = heldOf([changed]);
@@ -104,7 +104,7 @@ Deno.test("planContainers(): an interrupted replacement resumes where it stopped
   ]);
 });
 
-Deno.test("planContainers(): what was rolled back is not tried again while its predecessor serves", () => {
+Deno.test("planContainers() does not retry a rolled-back container while its predecessor runs", () => {
   const image = containerOf("app", { image: "localhost/app:2" });
   const changed = entryOf(1, [image], 2);
   const next = madeFrom(changed, image, { id: "next", name: "web-1.app_next", phase: "exited" });
@@ -118,7 +118,7 @@ Deno.test("planContainers(): what was rolled back is not tried again while its p
   assertEquals(rolledBack(), ["pull missing", "create web-1.app", "start new"]);
 });
 
-Deno.test("planContainers(): what a deployment no longer names, and what no deployment names, goes first", () => {
+Deno.test("planContainers() first removes the containers that no deployment names", () => {
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
   const gone = madeFrom(entryOf(2, [APP]), APP, { id: "gone" });
@@ -133,7 +133,7 @@ Deno.test("planContainers(): what a deployment no longer names, and what no depl
   ]);
 });
 
-Deno.test("planContainers(): a snapshot that proves nothing removes no deployment", () => {
+Deno.test("planContainers() removes no deployment on an inconclusive snapshot", () => {
   const gone = madeFrom(entryOf(2, [APP]), APP);
   assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, gone), []);
   assertEquals(steps(heldOf([], { whole: false }), RUNNING, gone), []);
@@ -143,7 +143,7 @@ Deno.test("planContainers(): a snapshot that proves nothing removes no deploymen
   assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), [`stop ${side.id}`, `remove ${side.id}`]);
 });
 
-Deno.test("planContainers(): foreign containers are in no step", () => {
+Deno.test("planContainers() ignores foreign containers", () => {
   const { labels } = RUNNING;
   const foreign: EngineContainer[] = [
     { ...RUNNING, id: "f1", labels: {} },
@@ -159,7 +159,7 @@ Deno.test("planContainers(): foreign containers are in no step", () => {
   assertEquals(steps(heldOf([WEB]), ...foreign), ["pull missing", "create web-1.app", "start new"]);
 });
 
-Deno.test("planContainers(): a deployment that cannot be carried out is left alone, and so are its containers", () => {
+Deno.test("planContainers() leaves an unusable deployment and its containers alone", () => {
   const unknown = { ...WEB, workload: { kind: "unusable", reason: "UnknownWorkload", error: "x" } } as const;
   for (
     const held of [
@@ -177,7 +177,7 @@ Deno.test("planContainers(): a deployment that cannot be carried out is left alo
   }
 });
 
-Deno.test("planContainers(): starts what should run and does not, by its policy and its end", () => {
+Deno.test("planContainers() starts a stopped container according to its restart policy and exit", () => {
   const ended = (exitCode: number, exitedAtS: number) =>
     ({ phase: "exited", exitCode, exitedAtS, startedAtS: 100 }) as const;
   const starts = (
@@ -203,13 +203,13 @@ Deno.test("planContainers(): starts what should run and does not, by its policy 
   }
 });
 
-Deno.test("planContainers(): what Podman is busy with, or a person has paused, is waited for", () => {
+Deno.test("planContainers() waits for a container that is busy or paused", () => {
   const changed = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2)]);
   assertEquals(steps(changed, { ...RUNNING, phase: "other", state: "paused" }), []);
   assertEquals(steps(heldOf([]), { ...RUNNING, phase: "other", state: "removing" }), []);
 });
 
-Deno.test("planContainers(): digests of other versions", () => {
+Deno.test("planContainers() handles digests of other versions", () => {
   const owner = ownerOf(WEB, APP);
   const with_ = (specs: Record<string, string>, generation = 1) =>
     madeFrom(WEB, APP, { labels: labelsOf({ ...owner, specs, generation }) });
@@ -222,7 +222,7 @@ Deno.test("planContainers(): digests of other versions", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`planContainers(): ${DEVICE_CONTAINERS_MAX + extra} containers on one device`, () => {
+  Deno.test(`planContainers() applies the device's limit to ${DEVICE_CONTAINERS_MAX + extra} containers`, () => {
     const whole = DEVICE_CONTAINERS_MAX / DEPLOYMENT_CONTAINERS_MAX;
     const full = Array.from({ length: DEPLOYMENT_CONTAINERS_MAX }, (_, index) => containerOf(`c${index}`));
     const entries = Array.from(

@@ -56,7 +56,7 @@ const ERRORS = {
 } as const;
 
 for (const [kind, error] of Object.entries(ERRORS)) {
-  Deno.test(`workloads: each call of the engine is ${kind} once`, async () => {
+  Deno.test(`workloads converge when each engine call is ${kind} once`, async () => {
     const calls = await callsOfRun();
     assert(calls > 15, `${calls} calls`);
     for (let nth = 0; nth < calls; nth++) {
@@ -80,7 +80,7 @@ for (const [kind, error] of Object.entries(ERRORS)) {
   });
 }
 
-Deno.test("workloads: each change that the engine makes is answered with a timeout", async () => {
+Deno.test("workloads converge when each engine change succeeds but times out", async () => {
   const calls = await callsOfRun();
   for (let nth = 0; nth < calls; nth++) {
     await WorkloadWorld.use(async (world) => {
@@ -96,7 +96,7 @@ Deno.test("workloads: each change that the engine makes is answered with a timeo
   }
 });
 
-Deno.test("workloads: an agent is killed at each call of the engine, before and after it has happened", async () => {
+Deno.test("workloads converge when the agent is killed before or after each engine call", async () => {
   const calls = await callsOfRun();
   for (let nth = 0; nth < calls; nth++) {
     for (const moment of ["before", "after"] as const) {

@@ -10,7 +10,7 @@ function worldTest(name: string, test: (world: WorkloadWorld) => Promise<void>):
   Deno.test(`workloads: ${name}`, () => WorkloadWorld.use(test));
 }
 
-worldTest("what is desired runs, and its deployment says so", async (world) => {
+worldTest("desired containers run, and their deployment reports it", async (world) => {
   world.desire([entryOf(1, [APP, containerOf("side")])]);
   const life = world.begin();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
@@ -46,7 +46,7 @@ worldTest("nothing is changed before the gate opens", async (world) => {
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
 });
 
-worldTest("fifty containers are made in one pass", async (world) => {
+worldTest("fifty containers are created in one pass", async (world) => {
   const entries = [1, 2, 3, 4, 5].map((digit) =>
     entryOf(digit, Array.from({ length: 10 }, (_, index) => containerOf(`c${index}`)))
   );
@@ -67,7 +67,7 @@ worldTest("fifty containers are made in one pass", async (world) => {
   assertGreater(looks.length, 0);
 });
 
-worldTest("a broken workload harms no other, is tried again with pauses, and recovers", async (world) => {
+worldTest("a broken workload affects no other, is retried with backoff, and recovers", async (world) => {
   world.engine.broken.set("web-1.app", "bind: address already in use");
   world.desire([entryOf(1, [APP]), entryOf(2, [APP])]);
   const life = world.begin();
@@ -97,7 +97,7 @@ worldTest("a new target is tried immediately, whatever the backoff of the last o
   await world.until("ready", () => life.view("web-1")?.phase === "ready", 1_000);
 });
 
-worldTest("a successor that cannot be made leaves the old container running", async (world) => {
+worldTest("a successor that cannot be created leaves the old container running", async (world) => {
   world.desire([entryOf(1, [APP])]);
   const life = world.begin();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
@@ -135,7 +135,7 @@ worldTest("a deployment is ready when its health checks succeed, and only while 
   assertEquals(world.changes().length, 4);
 });
 
-worldTest("a secret that is not on the device is named, and waited for", async (world) => {
+worldTest("a missing secret is reported by name and awaited", async (world) => {
   world.desire([entryOf(1, [APP])]);
   const life = world.begin();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");
@@ -161,7 +161,7 @@ worldTest("a bind that exposes the device's login is refused", async (world) => 
   assertEquals(world.running(), ["web-2.app"]);
 });
 
-worldTest("an image that takes its time holds up nobody else", async (world) => {
+worldTest("a slow pull does not block other workloads", async (world) => {
   const arrival = Promise.withResolvers<void>();
   world.engine.registry.set("registry.example/big:1", arrival.promise);
   const big = containerOf("app", { image: "registry.example/big:1" });
@@ -180,7 +180,7 @@ worldTest("an image that takes its time holds up nobody else", async (world) => 
   assertEquals(world.engine.calls.filter((call) => call.startsWith("pull")), ["pull registry.example/big:1"]);
 });
 
-worldTest("pullPolicy always fetches once for each container that is made, never fetches nothing", async (world) => {
+worldTest("pullPolicy always pulls once per new container, and pullPolicy never does not pull", async (world) => {
   world.engine.registry.set(IMAGE, "image");
   world.desire([
     entryOf(1, [containerOf("app", { pullPolicy: "always" })]),
@@ -197,7 +197,7 @@ worldTest("pullPolicy always fetches once for each container that is made, never
   assertEquals(world.engine.calls.filter((call) => call.startsWith("pull")).length, 2);
 });
 
-worldTest("a drain during a pull ends it at once, and changes nothing more", async (world) => {
+worldTest("a drain aborts a pull at once, and makes no further change", async (world) => {
   world.engine.registry.set("registry.example/big:1", new Promise(() => {}));
   world.desire([entryOf(1, [containerOf("app", { image: "registry.example/big:1" })])]);
   const life = world.begin();
@@ -208,7 +208,7 @@ worldTest("a drain during a pull ends it at once, and changes nothing more", asy
   assertEquals(world.changes(), []);
 });
 
-worldTest("a drain lets the change that runs come to its end, and begins no other", async (world) => {
+worldTest("a drain lets the current change finish, and starts no other", async (world) => {
   const release = Promise.withResolvers<void>();
   world.engine.before = (_, what) => what === "create web-1.app" ? release.promise : undefined;
   world.desire([entryOf(1, [APP]), entryOf(2, [APP])]);
@@ -226,7 +226,7 @@ worldTest("a drain lets the change that runs come to its end, and begins no othe
   assertEquals(world.engine.named("web-1.app")?.phase, "created");
 });
 
-worldTest("what is removed goes, what is foreign stays", async (world) => {
+worldTest("removed containers are deleted, and foreign ones stay", async (world) => {
   world.engine.add({ name: "foreign" });
   world.engine.add({ ...madeFrom(entryOf(7, [APP]), APP), name: "copy" });
   world.desire([entryOf(1, [APP]), entryOf(2, [APP])]);
@@ -238,7 +238,7 @@ worldTest("what is removed goes, what is foreign stays", async (world) => {
   assert(life.shown.includes("web-1 progressing Removing"));
 });
 
-worldTest("an agent that starts with a snapshot that proves nothing removes nothing", async (world) => {
+worldTest("an agent that starts with an inconclusive snapshot removes nothing", async (world) => {
   world.desire([entryOf(1, [APP])]);
   world.begin();
   await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
@@ -266,7 +266,7 @@ worldTest("a Podman outage is reported, and work resumes afterwards", async (wor
   assertEquals(life.blockers.text(), undefined);
 });
 
-worldTest("containers are started again after a power cut, in place", async (world) => {
+worldTest("containers are restarted in place after a power cut", async (world) => {
   world.desire([
     entryOf(1, [
       APP,
@@ -287,7 +287,7 @@ worldTest("containers are started again after a power cut, in place", async (wor
   await world.until("failed", () => life.view("web-1")?.reason === "ContainerFailed");
 });
 
-worldTest("a job that ends well is completed; one that does not, fails or is started again", async (world) => {
+worldTest("a successful job is completed, and an unsuccessful one fails or is restarted", async (world) => {
   const jobs = [containerOf("good", { restartPolicy: "on-failure" }), containerOf("done", { restartPolicy: "no" })];
   world.desire([entryOf(1, jobs), entryOf(2, [containerOf("bad", { restartPolicy: "no" })])]);
   const life = world.begin();
@@ -307,7 +307,7 @@ worldTest("a job that ends well is completed; one that does not, fails or is sta
 });
 
 worldTest(
-  "a container that Podman starts again and again is called so, until it has run for a while",
+  "a crash-looping container is reported as such until it has run for a while",
   async (world) => {
     world.desire([entryOf(1, [APP])]);
     const life = world.begin();
@@ -336,7 +336,7 @@ worldTest("a container that exits whenever the agent starts it is retried with b
   assertGreater(starts, 8);
 });
 
-worldTest("a deployment that cannot be carried out says so and is left alone", async (world) => {
+worldTest("an unusable deployment is reported and left alone", async (world) => {
   world.desire([entryOf(1, [APP])]);
   const life = world.begin();
   await world.until("ready", () => life.view("web-1")?.phase === "ready");

@@ -8,7 +8,7 @@ Deno.test("parseFleetArgs() uses the default sizes only if none are given", () =
   assertEquals(parseFleetArgs(["--logins", "5"]), { agents: [], scripted: [], ...others, logins: [5] });
 });
 
-Deno.test("parseFleetArgs() says what is wrong", () => {
+Deno.test("parseFleetArgs() explains invalid arguments", () => {
   const wrong = (...args: string[]) => String(parseFleetArgs(args));
   for (const size of ["0", "100001", "1.5", ""]) assertStringIncludes(wrong(`--agents=5,${size}`), `has "${size}"`);
   assertStringIncludes(wrong("--rest=0"), "--rest");

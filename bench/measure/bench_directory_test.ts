@@ -4,7 +4,7 @@ import { makeBenchDirectory, removeBenchDirectory } from "./bench_directory.ts";
 /** Above what Linux gives (`/proc/sys/kernel/pid_max` is at most 2^22). */
 const NO_PROCESS = 5_000_000;
 
-Deno.test("makeBenchDirectory() removes what processes that are gone have left, and nothing else", async () => {
+Deno.test("makeBenchDirectory() removes only the leftovers of dead processes", async () => {
   const parent = await Deno.makeTempDir();
   try {
     const [abandoned, foreign] = [`${parent}/${NO_PROCESS}-x/deep`, `${parent}/foreign`];

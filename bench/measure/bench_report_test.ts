@@ -19,7 +19,7 @@ Deno.test("parseBenchReport() gives the typical time of each benchmark in ms", (
   assertEquals(parseBenchReport(JSON.stringify({ benches: [] })), []);
 });
 
-Deno.test("parseBenchReport() says what is wrong", () => {
+Deno.test("parseBenchReport() explains an invalid report", () => {
   const problem = (text: string) => (assertThrows(() => parseBenchReport(text)) as Error).message;
   assertStringIncludes(problem("error: Module not found"), "not JSON");
   assertStringIncludes(problem("{}"), "no benches");

@@ -5,7 +5,7 @@ import { inTempDir } from "../../testing/temp_files.ts";
 
 const FIXTURES = "bench/measure/fixtures";
 
-Deno.test("a round gives times, aims, sizes and what was left out, and its order can be turned round", () =>
+Deno.test("a round reports times, targets, sizes and skips, and can run in reverse order", () =>
   inTempDir(async (directory) => {
     const round = await runRound(`${FIXTURES}/comparison.ts`, { directory, reversed: false });
     const names = round.times.map(({ group, name, isBaseline }) =>
@@ -26,7 +26,7 @@ Deno.test("a round gives times, aims, sizes and what was left out, and its order
     assertEquals(reversed.times.map(({ name }) => name), ["slower", "ours", "other", "ours"]);
   }));
 
-Deno.test("a benchmark that fails and a file that does not load fail the round with their own words", () =>
+Deno.test("a failing benchmark or an unloadable file fails the round with its own message", () =>
   inTempDir(async (directory) => {
     const problem = async (file: string) =>
       (await assertRejects(() => runRound(`${FIXTURES}/${file}`, { directory, reversed: false })) as Error).message;

@@ -12,7 +12,7 @@ function round(oursMs: number, theirsMs: number, notes: readonly RoundNote[] = [
   };
 }
 
-Deno.test("median() takes the middle", () => {
+Deno.test("median() returns the middle value", () => {
   assertEquals(median([3, 1, 2]), 2);
   assertEquals(median([4, 1, 3, 2]), 2.5);
   assertEquals(median([7]), 7);
@@ -46,7 +46,7 @@ Deno.test("figuresOf() compares ours with each of the others in its group only",
   assertEquals(figures.map(({ name, ratio }) => [name, ratio]), [["g/a", 1 / 2], ["g/b", 1 / 3]]);
 });
 
-Deno.test("figuresOf() compares with the baseline in a group that names nothing ours", () => {
+Deno.test("figuresOf() compares with the baseline when a group has no entry of ours", () => {
   const times = ["a", "b", "c"].map((name, index) => ({
     group: "g",
     name,

@@ -45,7 +45,7 @@ Deno.test("renderTable() shows each figure in a line, and what was skipped", () 
   );
 });
 
-Deno.test("renderJson() gives names to ratios in one line", () => {
+Deno.test("renderJson() maps names to ratios on one line", () => {
   assertEquals(
     renderJson({ figures: [FIGURE, { ...FIGURE, name: "m", ratio: null }], skipped: [] }),
     '{"sha256/openssl":1.054}',

@@ -8,7 +8,7 @@ import {
   ReadCache,
 } from "./read_cache.ts";
 
-Deno.test("viewers share a slow read, do not wait for it, and let it rest", async () => {
+Deno.test("viewers share a slow read without waiting for it, and reads are spaced out", async () => {
   const clock = new FakeClock();
   const cache = new ReadCache(clock);
   let reads = 0;

@@ -17,7 +17,7 @@ function inputs(text: string) {
   return manifest.inputs.map(({ input }) => input);
 }
 
-Deno.test("devicesManifest() is what fleetctl takes", () => {
+Deno.test("devicesManifest() is accepted by fleetctl", () => {
   const found = inputs(devicesManifest(["device-1", "device-2"], "demo"));
   assertEquals(found.map(({ kind, name, spec }) => ({ kind, name, spec })), [
     { kind: "Device", name: "device-1", spec: { groups: ["demo"] } },
@@ -25,7 +25,7 @@ Deno.test("devicesManifest() is what fleetctl takes", () => {
   ]);
 });
 
-Deno.test("releaseManifest() is what fleetctl takes, a SHA-256 of digits alone included", () => {
+Deno.test("releaseManifest() is accepted by fleetctl, even with an all-digit SHA-256", () => {
   const [all] = inputs(releaseManifest(RELEASE, "x86_64"));
   const artifacts = [{ arch: "x86_64", form: "script", url: RELEASE.url, sha256: RELEASE.sha256, maxBytes: 10 }];
   assertEquals([all?.kind, all?.name], ["AgentRelease", "agent-1-1"]);

@@ -21,10 +21,10 @@ const NOT_OURS = [
   ["/opt/nats-server", "--config", "/etc/nats/server.conf"],
 ];
 
-Deno.test("runsProgramOf() knows every program of a demo", () => {
+Deno.test("runsProgramOf() recognizes every program of a demo", () => {
   for (const args of OURS) assert(runsProgramOf(args, DIRECTORY), args.join(" "));
 });
 
-Deno.test("runsProgramOf() leaves people, their tools and other demos alone", () => {
+Deno.test("runsProgramOf() ignores the user's own processes and other demos", () => {
   for (const args of NOT_OURS) assertEquals(runsProgramOf(args, DIRECTORY), false, args.join(" "));
 });

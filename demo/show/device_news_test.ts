@@ -17,7 +17,7 @@ function upTo(status: AgentUpgradeStatus, count: number): AgentUpgradeStatus {
 const NEW = noNews("device-1");
 const READY = withInfo(NEW, info("1.3.0", "ready"));
 
-Deno.test("a device appears with its first word, and is told of again when it is READY", () => {
+Deno.test("a device is shown on its first report, and again when it is READY", () => {
   const starting = withInfo(NEW, info("1.3.0", "device-info"));
   const further = withInfo(starting, info("1.3.0", "updater"));
   assertEquals(deviceRow(NEW).happens, "not seen yet");
@@ -34,7 +34,7 @@ Deno.test("a device appears with its first word, and is told of again when it is
   });
 });
 
-Deno.test("every phase of an upgrade is a row, also those that were passed between two looks", () => {
+Deno.test("every upgrade phase gets a row, even one that passed between two polls", () => {
   const done = withStatus(READY, statusComplete);
   assertEquals(changedRows(READY, done).map(({ agent, phase }) => `${agent} ${phase}`), [
     "1.3.0 preparing",
@@ -48,7 +48,7 @@ Deno.test("every phase of an upgrade is a row, also those that were passed betwe
   assertEquals(deviceRow(done).agent, "1.4.0");
 });
 
-Deno.test("a rollback ends with the version before, and says why", () => {
+Deno.test("a rollback ends with the previous version, and says why", () => {
   const found = withStatus(READY, statusRolledBack);
   const rows = changedRows(READY, found);
   assertEquals(rows.slice(-2).map(({ agent, happens }) => `${agent} ${happens}`), [
@@ -58,7 +58,7 @@ Deno.test("a rollback ends with the version before, and says why", () => {
   assertEquals(deviceRow(found).agent, "1.3.0");
 });
 
-Deno.test("what was refused before the switch never stopped the agent", () => {
+Deno.test("an upgrade refused before the switch is shown as never stopping the agent", () => {
   const refused: AgentUpgradeStatus = {
     ...statusPreparing,
     phase: "failed",
@@ -72,7 +72,7 @@ Deno.test("what was refused before the switch never stopped the agent", () => {
   );
 });
 
-Deno.test("an older status, which comes the longer way, changes nothing", () => {
+Deno.test("an older status that arrives late changes nothing", () => {
   const done = withStatus(READY, statusComplete);
   assertStrictEquals(withStatus(done, upTo(statusComplete, 3)), done);
   assertStrictEquals(withStatus(done, statusComplete), done);
@@ -82,7 +82,7 @@ Deno.test("an older status, which comes the longer way, changes nothing", () => 
   assertEquals(withStatus(done, later).status, later);
 });
 
-Deno.test("what the demo does to a device goes before what the device says", () => {
+Deno.test("the demo's action on a device takes precedence over the device's report", () => {
   const before = withStatus(READY, upTo(statusComplete, 3));
   const after = { ...before, note: "SIGKILL" };
   assertEquals(changedRows(before, after).map(({ phase, happens }) => [phase, happens]), [["starting", "SIGKILL"]]);

@@ -43,7 +43,7 @@ Deno.test("the table is redrawn in place, below the story", () => {
   });
 });
 
-Deno.test("one table is left however much has scrolled by, and the story is whole", () => {
+Deno.test("only one table remains after scrolling, and the story is complete", () => {
   onTerminal(60, 12, (screen, terminal) => {
     const story: string[] = [];
     for (let step = 1; step <= 40; step++) {
@@ -58,7 +58,7 @@ Deno.test("one table is left however much has scrolled by, and the story is whol
   });
 });
 
-Deno.test("no line of the table is longer than the terminal, whatever happens", () => {
+Deno.test("no table line is ever wider than the terminal", () => {
   onTerminal(60, 16, (screen, terminal) => {
     screen.devices([row(1, "rolling-back", "x".repeat(200))]);
     screen.activity("y".repeat(200));
@@ -70,7 +70,7 @@ Deno.test("no line of the table is longer than the terminal, whatever happens", 
   });
 });
 
-Deno.test("a long wait shows how long it has been", async () => {
+Deno.test("a long wait shows its elapsed time", async () => {
   const terminal = new TerminalEmulator(60, 16);
   const screen = new LiveScreen((text) => terminal.write(text), () => 60);
   try {

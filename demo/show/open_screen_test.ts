@@ -9,7 +9,7 @@ const TERMINAL: ScreenPlace = {
   plain: false,
 };
 
-Deno.test("isLive() wants a terminal that is large enough, and nobody who asks for plain lines", () => {
+Deno.test("isLive() requires a large enough terminal, and no request for plain output", () => {
   assert(isLive(TERMINAL));
   assert(isLive({ ...TERMINAL, noColor: "", term: undefined }));
   const plain: Partial<ScreenPlace>[] = [

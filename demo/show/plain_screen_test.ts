@@ -5,7 +5,7 @@ import { PlainScreen } from "./plain_screen.ts";
 
 const ROW: DeviceRow = { device: "device-1", agent: "1.0.0", phase: "stopping", happens: "it stops", tone: "busy" };
 
-Deno.test("plain lines: one for each change, parts apart by one empty line, no controls", () => {
+Deno.test("plain output has one line per change, blank lines between parts, and no control codes", () => {
   let told = "";
   const screen = new PlainScreen((text) => told += text);
   screen.heading("1. A chapter");
@@ -38,7 +38,7 @@ Deno.test("plain lines: one for each change, parts apart by one empty line, no c
   ]);
 });
 
-Deno.test("plain lines: a wait is told of when it is long, and only then", async () => {
+Deno.test("plain output mentions a wait only when it is long", async () => {
   let told = "";
   const screen = new PlainScreen((text) => told += text);
   try {

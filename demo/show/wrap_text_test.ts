@@ -8,11 +8,11 @@ Deno.test("wrapText() breaks at spaces, at the width and not before", () => {
   assertEquals(wrapText("ab cd ef", 8), "ab cd ef\n");
 });
 
-Deno.test("wrapText() counts the indent, and takes any white space", () => {
+Deno.test("wrapText() counts the indent, and accepts any whitespace", () => {
   assertEquals(wrapText("  ab\n cd  ef ", 7, "  "), "  ab cd\n  ef\n");
 });
 
-Deno.test("wrapText() leaves a long word whole, and nothing empty", () => {
+Deno.test("wrapText() keeps a long word whole, and emits no empty line", () => {
   assertEquals(wrapText("a abcdefgh b", 4), "a\nabcdefgh\nb\n");
   assertEquals(wrapText(" ", 4, "  "), "");
 });

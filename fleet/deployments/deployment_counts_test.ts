@@ -7,7 +7,7 @@ function report(changes: Partial<ReportedState> = {}): ReportedState {
   return { generation: 1, phase: "ready", receivedAtMs: 1_000, ...changes };
 }
 
-Deno.test("a target is ready or failed only by a report of the generation that it was assigned and shall run", () => {
+Deno.test("a target is ready or failed only if it reports its assigned, current generation", () => {
   const state = (told: number | null, said: ReportedState | null) => deploymentTargetState(2, told, said);
   assertEquals(state(2, report({ generation: 2 })), "ready");
   assertEquals(state(2, report({ generation: 2, phase: "failed" })), "failed");
@@ -25,7 +25,7 @@ Deno.test("a target is ready or failed only by a report of the generation that i
   ]);
 });
 
-Deno.test("the latest error is of the newest generation, and by id between equal times", () => {
+Deno.test("the latest error comes from the newest generation, with ties broken by ID", () => {
   const counts = new DeploymentCounts();
   const failed = (error: string, receivedAtMs: number, generation = 1): Contribution => ({
     generation,
@@ -42,7 +42,7 @@ Deno.test("the latest error is of the newest generation, and by id between equal
   assertEquals(counts.countsOf("v", 1), { targets: 0, ready: 0, failed: 0, pending: 0 });
 });
 
-Deno.test("the same again changes no figure", () => {
+Deno.test("a repeated update changes no count", () => {
   const counts = new DeploymentCounts();
   const ready: Contribution = { generation: 1, report: report() };
   assertEquals(counts.move("u", "d1", undefined, ready), true);
@@ -50,7 +50,7 @@ Deno.test("the same again changes no figure", () => {
   assertEquals(counts.move("u", "d1", undefined, undefined), false);
 });
 
-Deno.test("whatever devices are assigned and say, the figures are those of a full recount", () => {
+Deno.test("incremental counts match a full recount for any assignments and reports", () => {
   const seed = Math.floor(Math.random() * 2 ** 31);
   const random = seededRandom(seed);
   const pick = (below: number) => Math.floor(random() * below);

@@ -55,7 +55,7 @@ function planned(subject: PlacementSubject | null, all: DeploymentFacts, present
   ];
 }
 
-Deno.test("a device is assigned what places it, what has changed, and what does not place it any more", () => {
+Deno.test("a device's plan covers new, changed and no longer matching deployments", () => {
   const elsewhere = deployment("elsewhere", { spec: { allowedGroups: ["core"], targetSelector: {} } });
   const all = facts([deployment("new"), deployment("same"), deployment("changed", { entryDigest: "x" }), elsewhere]);
   assertEquals(planned(EDGE, all, held({ same: {}, changed: { revision: 7 }, elsewhere: { revision: 9 } })), [
@@ -76,7 +76,7 @@ Deno.test("labels and matchExpressions decide as they do for every placed kind",
   assertEquals(planned(EDGE, facts([inLab, inHall, closed]), held({ closed: {} })), ["+lab", "-uid-of-closed@1"]);
 });
 
-Deno.test("an entry goes when its deployment was deleted, or when another one has its name, and else stays", () => {
+Deno.test("an entry is removed only if its deployment was deleted or another took its name", () => {
   const present = held({ deleted: {}, reused: {}, lost: {}, unreadable: { name: null } });
   const all = facts([deployment("reused", { uid: "another" })], ["deleted"]);
   assertEquals(planned(EDGE, all, present), ["+reused", "-uid-of-deleted@1", "-uid-of-reused@1"]);
@@ -86,13 +86,13 @@ Deno.test("an entry goes when its deployment was deleted, or when another one ha
   assertEquals(planned({ groups: [], labels: {} }, facts([]), held({ web: {} })), []);
 });
 
-Deno.test("an entry that cannot be read is written again where it is wanted, and deleted where it is known not to be", () => {
+Deno.test("an unreadable entry is rewritten if it is wanted, and deleted if it is known not to be", () => {
   const core = deployment("core", { spec: { allowedGroups: ["core"], targetSelector: {} } });
   const present = held({ web: { name: null, digest: "?", revision: 4 }, core: { name: null, digest: "?" } });
   assertEquals(planned(EDGE, facts([deployment("web"), core]), present), ["~web@4", "-uid-of-core@1"]);
 });
 
-Deno.test("a device that was deleted loses everything, also unknown entries", () => {
+Deno.test("a deleted device loses all its entries, including unknown ones", () => {
   assertEquals(planned(null, facts([deployment("web")]), held({ web: {}, unknown: { revision: 3 } })), [
     "-uid-of-web@1",
     "-uid-of-unknown@3",
@@ -119,7 +119,7 @@ function generation(revision: number, value: GenerationFacts["value"]): Generati
   return { revision, value };
 }
 
-Deno.test("a generation is right while it counts the entries and was written after each of them", () => {
+Deno.test("a generation is valid if it counts the entries and is newer than all of them", () => {
   const entries = { a: { revision: 3 }, b: { revision: 5 } };
   const right = generation(6, { generation: 100, entries: 2 });
   assertEquals(nextGeneration(held(entries, right), false, 50), null);
@@ -132,7 +132,7 @@ Deno.test("a generation is right while it counts the entries and was written aft
   });
 });
 
-Deno.test("a device gets its first generation when it has something to run or to remove, and all of that is known", () => {
+Deno.test("a device gets its first generation once it has work to do and all of it is known", () => {
   const all = facts([deployment("web")], ["deleted"]);
   const reports = (...uids: [string, string?][]) =>
     new Map(uids.map(([uid, name]) => [uid, name === undefined ? {} : { name }]));
@@ -147,7 +147,7 @@ Deno.test("a device gets its first generation when it has something to run or to
   assertEquals(firstGeneration(held({}), reports(["uid-of-deleted", "deleted"], ["nameless"]), all), "wait");
 });
 
-Deno.test("a generation goes on above what devices have seen", () => {
+Deno.test("a generation continues above the highest that devices have seen", () => {
   assertEquals(nextGeneration(held({}), false, 1_000.5), { generation: 1_000, entries: 0 });
   assertEquals(nextGeneration(held({}, generation(1, null)), false, 2_000), { generation: 2_000, entries: 0 });
   const ahead = generation(1, { generation: 5_000, entries: 3 });

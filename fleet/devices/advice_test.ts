@@ -90,7 +90,7 @@ Deno.test("deviceAdvice() points to the updater when a running agent has lost it
   assert(steps(details.device).includes("journalctl -u fleet-agent"));
 });
 
-Deno.test("deviceAdvice() puts what needs a visit first", () => {
+Deno.test("deviceAdvice() lists problems that need a site visit first", () => {
   const status = {
     quarantined: true,
     liveness: "Lost",

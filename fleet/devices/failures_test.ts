@@ -20,7 +20,7 @@ function report(changes: Partial<FailureReport> = {}): FailureReport {
   };
 }
 
-Deno.test("a binary that failed is remembered by its bytes, an artifact that did not come by its URL too", () => {
+Deno.test("a failed binary is remembered by its digest, and a failed download by its URL too", () => {
   const of = (changes: Partial<FailureReport>, revision?: number) =>
     nextFailures(NOTHING, report(changes), revision, []).notRetried;
   assertEquals(of({}, 1), [CANDIDATE]);
@@ -33,7 +33,7 @@ Deno.test("a binary that failed is remembered by its bytes, an artifact that did
   assertEquals(of({ phase: "rolling-back" }, 1), []);
 });
 
-Deno.test("a failure is remembered once, and forgotten when the same completes", () => {
+Deno.test("a failure is remembered once, and forgotten when the same release succeeds", () => {
   const once = nextFailures(NOTHING, report(), 1, []);
   assertEquals(once, { failedIdentities: [IDENTITY], notRetried: [CANDIDATE] });
   assertEquals(nextFailures(once, report(), 1, []), once);
@@ -41,12 +41,12 @@ Deno.test("a failure is remembered once, and forgotten when the same completes",
   assertEquals(nextFailures(once, report({ phase: "complete" }), 1, []), NOTHING);
 });
 
-Deno.test("what the first release remembered counts on", () => {
+Deno.test("failures recorded by the first release still count", () => {
   const stored = { failedIdentities: [digest("1"), digest("2")] };
   assertEquals(nextFailures(stored, null, undefined, []).notRetried, stored.failedIdentities);
 });
 
-Deno.test("however many others fail after it, a failure is remembered while its release is there", () => {
+Deno.test("a failure is remembered while its release exists, however many others follow", () => {
   const first = release({ name: "first" });
   let memory = nextFailures(NOTHING, report(), 1, [first]);
   for (let n = 0; n < 3 * NOT_RETRIED_MAX; n++) {

@@ -14,7 +14,7 @@ function judge(changes: Partial<LivenessFacts>): [Liveness, number, number | nul
 
 const was = (liveness: Liveness, sinceMs = 1) => ({ liveness, sinceMs });
 
-Deno.test("a heartbeat makes a device online, since its receipt", () => {
+Deno.test("a heartbeat marks a device online from the time of its receipt", () => {
   assertEquals(judge({ heartbeatAtMs: START - 5 }), ["Online", START - 5, START + 116]);
   assertEquals(judge({ heartbeatAtMs: START - 5, previous: was("Unknown") }), ["Online", START - 5, START + 116]);
 });
@@ -23,28 +23,28 @@ Deno.test("a device that stays online keeps its time, and is reconciled when it 
   assertEquals(judge({ heartbeatAtMs: START - 5, previous: was("Online") }), ["Online", 1, START + 116]);
 });
 
-Deno.test("stale begins after the bound, by the receive time", () => {
+Deno.test("a device turns stale after the timeout, measured from receipt", () => {
   const previous = was("Online");
   assertEquals(judge({ heartbeatAtMs: START - 119, previous })[0], "Online");
   assertEquals(judge({ heartbeatAtMs: START - 120, previous })[0], "Online");
   assertEquals(judge({ heartbeatAtMs: START - 121, previous }), ["Stale", START - 1, null]);
 });
 
-Deno.test("a silent device needs a heartbeat that is news", () => {
+Deno.test("a silent device needs a new heartbeat to come back online", () => {
   const previous = was("Stale");
   assertEquals(judge({ heartbeatAtMs: START - 91, previous }), ["Stale", 1, null]);
   assertEquals(judge({ heartbeatAtMs: START - 90, previous })[0], "Online");
   assertEquals(judge({ heartbeatAtMs: START - 90, previous: was("Lost") })[0], "Online");
 });
 
-Deno.test("lost is a silent device whose phase is open longer than the bound", () => {
+Deno.test("a silent device is lost once its open phase exceeds the timeout", () => {
   const silent = { heartbeatAtMs: START - 2_000, previous: was("Stale") };
   assertEquals(judge({ ...silent, openPhaseAtMs: START - 999 }), ["Stale", 1, START + 2]);
   assertEquals(judge({ ...silent, openPhaseAtMs: START - 1_000 }), ["Stale", 1, START + 1]);
   assertEquals(judge({ ...silent, openPhaseAtMs: START - 1_001 }), ["Lost", START - 1, null]);
 });
 
-Deno.test("an open phase alone is not lost while heartbeats come", () => {
+Deno.test("a device in an open phase is not lost while heartbeats arrive", () => {
   assertEquals(judge({ heartbeatAtMs: START, openPhaseAtMs: 0, previous: was("Online") })[0], "Online");
 });
 
@@ -54,7 +54,7 @@ Deno.test("a lost device stays lost until it is heard, and is stale when its pha
   assertEquals(judge(silent)[0], "Stale");
 });
 
-Deno.test("without heartbeats at all a device is unknown, never lost", () => {
+Deno.test("a device with no heartbeats at all is unknown, never lost", () => {
   const previous = was("Online");
   assertEquals(judge({ openPhaseAtMs: 0, previous }), ["Unknown", START, null]);
   assertEquals(judge({ openPhaseAtMs: 0, previous: was("Lost") }), ["Unknown", 1, null]);
@@ -65,7 +65,7 @@ Deno.test("a silence keeps its start when a restart of NATS erases the heartbeat
   assertEquals(judge({ previous: was("Stale", 7) }), ["Unknown", 7, null]);
 });
 
-Deno.test("a watch that has just begun lets the last answer stand for the time of a silence", () => {
+Deno.test("a new watch keeps the last verdict for one silence period", () => {
   const watchedSinceMs = START - 120;
   for (const liveness of ["Online", "Stale", "Lost", "Unknown"] as const) {
     const previous = was(liveness);
@@ -76,19 +76,19 @@ Deno.test("a watch that has just begun lets the last answer stand for the time o
   assertEquals(judge({ watchedSinceMs: START - 121, previous: was("Online") })[0], "Unknown");
 });
 
-Deno.test("a phase that was open before the watch began gets its whole time again", () => {
+Deno.test("a phase that was open before the watch began gets a fresh timeout", () => {
   const facts = { heartbeatAtMs: 0, openPhaseAtMs: 0, previous: was("Stale") };
   assertEquals(judge({ ...facts, watchedSinceMs: START - 1_000 })[0], "Stale");
   assertEquals(judge({ ...facts, watchedSinceMs: START - 1_001 })[0], "Lost");
 });
 
-Deno.test("while nobody watches nothing is judged", () => {
+Deno.test("liveness is not judged while no watch runs", () => {
   const facts = { watchedSinceMs: null, heartbeatAtMs: 0, openPhaseAtMs: 0 };
   assertEquals(judge({ ...facts, previous: was("Online") }), ["Online", 1, null]);
   assertEquals(judge(facts), ["Unknown", START, null]);
 });
 
-Deno.test("a heartbeat speaks for itself where the operator has not judged it in time", () => {
+Deno.test("liveness comes from the heartbeat when the operator has not judged it in time", () => {
   const judged = (liveness: Liveness, silenceMs: number) => overdueLiveness(liveness, 0, silenceMs);
   const overdueMs = STALE_AFTER_MS + LIVENESS_OVERDUE_MS;
   assertEquals([judged("Online", 0), judged("Online", overdueMs), judged("Online", overdueMs + 1)], [

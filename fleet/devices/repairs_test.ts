@@ -63,7 +63,7 @@ function planner(revision: number) {
   };
 }
 
-Deno.test("planDevice() does not send back an agent that root replaced, until the release is retried", () => {
+Deno.test("planDevice() does not reinstall an agent that root replaced, until the release is retried", () => {
   const { releaseIdentity: _, ...anonymous } = COMPLETE;
   const standIn = { ...anonymous, attemptId: "00000000-0000-4000-8000-000000000002" };
   for (const [revision, blamed] of [[1, COMPLETE], [2, COMPLETE], [1, standIn]] as const) {

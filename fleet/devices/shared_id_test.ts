@@ -12,20 +12,20 @@ function shared(beats: string): boolean {
   return isShared(history);
 }
 
-Deno.test("heartbeats of two machines alternate", () => {
+Deno.test("alternating heartbeats reveal two machines", () => {
   assertEquals(shared("1.7 2.1 1.8 2.2 1.9 2.3"), true);
   // Agents of one boot, in two containers.
   assertEquals(shared("1.70 1.1 1.71 1.2 1.72 1.3"), true);
 });
 
-Deno.test("one machine that restarts, reboots, or whose heartbeats are lost is one machine", () => {
+Deno.test("a machine that restarts, reboots or loses heartbeats still counts as one", () => {
   for (const beats of ["1.1 1.2 1.3", "1.7 1.1 1.2 1.3", "1.7 2.1 2.2 3.1 3.2", "1.1 1.4 1.5 1.9", "1.2 1.1 1.3 1.4"]) {
     assertEquals(shared(beats), false, beats);
   }
   assertEquals(shared("1.1 1.1 1.1 1.1 2.1 2.1 3.1"), false);
 });
 
-Deno.test("a shared id stays one until a person says which machine it is", () => {
+Deno.test("a shared ID stays flagged until someone confirms the machine", () => {
   const [early, late] = ["2026-06-01T00:00:00.000Z", "2026-06-02T00:00:00.000Z"];
   const nowMs = Date.parse(late);
   assertEquals(nextSharedIdSince(undefined, undefined, false, nowMs), undefined);

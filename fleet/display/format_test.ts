@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { age, ageOf, byteSize, duration, instantWithAge } from "./format.ts";
 
-Deno.test("age() changes its unit when two of the next one are full", () => {
+Deno.test("age() switches to the next unit at two of that unit", () => {
   const cases: readonly (readonly [number, string])[] = [
     [-5, "0s"],
     [0, "0s"],

@@ -77,7 +77,7 @@ function decided(changes: Partial<AttemptFacts> = {}): string {
   return `${reason}${write === null ? "" : " write"}${withdraw ? " withdraw" : ""}`;
 }
 
-Deno.test("a device at another version gets an attempt with everything that the release says", () => {
+Deno.test("a device on another version gets an attempt with all the release's fields", () => {
   assertEquals(decideAttempt(facts()), {
     reason: "Pending",
     write: {
@@ -332,7 +332,7 @@ for (const [name, changes, expected] of [...CASES, ...BY_HAND]) {
 }
 
 for (const [ageMs, expected] of [[-1, "Upgrading"], [0, "Pending write"], [1, "Pending write"]] as const) {
-  Deno.test(`a device info older than complete is believed after its time (${ageMs} ms past it)`, () => {
+  Deno.test(`a device info older than the completion is trusted after a delay (${ageMs} ms past it)`, () => {
     const receivedAtMs = NOW - DEVICE_INFO_SETTLE_MS - ageMs;
     const state = { intent: intent(), upgrade: upgrade("complete", { receivedAtMs }) };
     assertEquals(decided(state), expected);
@@ -341,7 +341,7 @@ for (const [ageMs, expected] of [[-1, "Upgrading"], [0, "Pending write"], [1, "P
   });
 }
 
-Deno.test("a decision to write is reached once: with its own attempt in place, nothing more is written", () => {
+Deno.test("an attempt is written once, and not again while it is in place", () => {
   const first = decideAttempt(facts());
   assert(first.write !== null);
   const written: IntentFacts = {

@@ -10,27 +10,27 @@ function selected(...releases: ReturnType<typeof release>[]): unknown {
   return desired.kind === "release" ? desired.release.metadata.name : desired;
 }
 
-Deno.test("the one release that places the device decides", () => {
+Deno.test("the only matching release is chosen", () => {
   assertEquals(selected(release({ name: "a" }), release({ name: "b", allowedGroups: ["core"] })), "a");
 });
 
-Deno.test("the highest priority decides, wherever it stands", () => {
+Deno.test("the highest priority wins, in any order", () => {
   const [low, mid, high] = [-5, 0, 7].map((priority) => release({ name: `p${priority}`, priority }));
   if (low === undefined || mid === undefined || high === undefined) throw new Error("three releases");
   for (const order of [[low, mid, high], [high, mid, low], [mid, high, low]]) assertEquals(selected(...order), "p7");
 });
 
-Deno.test("a release that does not place the device does not compete", () => {
+Deno.test("a release that does not match the device does not compete", () => {
   const other = release({ name: "b", priority: 9, targetSelector: { matchLabels: { site: "south" } } });
   const closed = release({ name: "c", priority: 9, targetSelector: { matchExpressions: [] } });
   assertEquals(selected(release({ name: "a" }), other, closed), "a");
 });
 
-Deno.test("a paused release decides all the same", () => {
+Deno.test("a paused release is still chosen", () => {
   assertEquals(selected(release({ name: "a" }), release({ name: "b", priority: 1, paused: true })), "b");
 });
 
-Deno.test("a tie decides nothing and names the releases in order", () => {
+Deno.test("a tie chooses no release, and names the tied ones in order", () => {
   const tie = { kind: "tie", names: ["a", "b"], priority: 3 };
   const low = release({ name: "low" });
   assertEquals(selected(release({ name: "b", priority: 3 }), low, release({ name: "a", priority: 3 })), tie);
@@ -48,7 +48,7 @@ for (const count of [TIED_RELEASES_MAX - 1, TIED_RELEASES_MAX, TIED_RELEASES_MAX
   });
 }
 
-Deno.test("no group, or no release for it, is said as such", () => {
+Deno.test("a missing group or release is reported as such", () => {
   const none = selectRelease([release({ name: "a" })], { groups: [], labels: {} });
   assertEquals(none, { kind: "none", reason: "NoGroups" });
   assertEquals(selected(release({ name: "a", allowedGroups: ["core"] })), { kind: "none", reason: "NoRelease" });

@@ -92,7 +92,7 @@ Deno.test("the latest error is the newest among those that still have one", () =
   assertEquals(counts.of("r").latestError, null);
 });
 
-Deno.test("the same devices in any order give the same figures", () => {
+Deno.test("the counts do not depend on the order of devices", () => {
   const seed = crypto.getRandomValues(new Uint32Array(1))[0] ?? 1;
   let state = seed;
   const random = (below: number) => {

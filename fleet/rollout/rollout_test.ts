@@ -49,7 +49,7 @@ function soaking(fleetSize: number) {
   });
 }
 
-Deno.test("the brake needs three failures, and more than a tenth", () => {
+Deno.test("the brake needs three failures, and a failure rate above 10%", () => {
   const applies = (failed: number, ended: number) => brakeApplies({ ended, failed });
   assertEquals([applies(2, 2), applies(3, 3), applies(3, 29), applies(3, 30), applies(4, 30)], [
     false,

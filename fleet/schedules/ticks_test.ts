@@ -8,7 +8,7 @@ const DAY_MS = 86_400_000;
 const ticksOf = (given: string | object) =>
   new Ticks(recurrence(typeof given === "string" ? { cron: given } : given, "spec.schedule"));
 
-Deno.test("every form gives its ticks in UTC", () => {
+Deno.test("every schedule syntax yields its ticks in UTC", () => {
   const cases: [string | object, string, string][] = [
     [{ daily: { at: "02:30" } }, "2027-03-13T02:30", "2027-03-14T02:30 2027-03-15T02:30 2027-03-16T02:30"],
     [

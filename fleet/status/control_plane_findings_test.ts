@@ -67,7 +67,7 @@ Deno.test("a store without the devices that NATS knows is lost, unless they are 
   assertEquals(await findings(fleet), ["OperatorDown!"]);
 });
 
-Deno.test("the wrong store is the only finding about its resources", async () => {
+Deno.test("a wrong store suppresses other findings about its resources", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.deployment("left-over");
   await stopOperator(fleet);

@@ -240,7 +240,7 @@ Deno.test("five overdue reboots are urgent", async () => {
   }
 });
 
-Deno.test("devices that a reboot has silenced are one urgent finding", async () => {
+Deno.test("devices that stay silent after a reboot are one urgent finding", async () => {
   for (
     const [others, expected] of [[4, "RebootsOverdue! DevicesSilent"], [5, "RebootsOverdue! DevicesSilent!"]] as const
   ) {
@@ -320,7 +320,7 @@ Deno.test("a view that followed every change reports the same as one read afresh
   }
 });
 
-Deno.test("held and retired devices need nobody", async () => {
+Deno.test("held and retired devices need no attention", async () => {
   const fleet = await fleetOf([1, target("OnHold")], [1, { ...silentFor(20), quarantined: true }]);
   await fleet.release("agent", {}, sampleReleaseStatus({ targets: 1 }));
   const version = (await fleet.store.get("Device", "g1-1"))?.metadata.resourceVersion ?? "";

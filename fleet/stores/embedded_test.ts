@@ -58,7 +58,7 @@ Deno.test("resourceVersion is the revision of the key", async () => {
   assertEquals((await store.get("Device", "d1"))?.metadata.resourceVersion, String(revision));
 });
 
-Deno.test("changeSpec() keeps what a newer version stored beside the known members", async () => {
+Deno.test("changeSpec() keeps unknown members that a newer version stored", async () => {
   const { bucket, store } = await open();
   const created = await store.create("AgentRelease", { name: "r", labels: {}, spec: release({ name: "r" }).spec });
   assert(created.ok);
@@ -69,7 +69,7 @@ Deno.test("changeSpec() keeps what a newer version stored beside the known membe
   assertEquals((await read(bucket, "agentrelease.r")).spec, { ...spec, paused: true });
 });
 
-Deno.test("what a newer version stored beside the known members survives a write of the other part", async () => {
+Deno.test("unknown members from a newer version survive a write to the other part", async () => {
   const { bucket, store } = await open();
   const newer = {
     ...DOCUMENT,
@@ -115,7 +115,7 @@ for (const [name, document] of MALFORMED) {
   });
 }
 
-Deno.test("a key that is no name of the kind is malformed, not fatal", async () => {
+Deno.test("a key that is not a valid name for its kind is malformed, not fatal", async () => {
   const { bucket, store } = await open();
   await bucket.put("device.with.dots", encode(DOCUMENT));
   await bucket.put("device.d1", encode(DOCUMENT));

@@ -99,7 +99,7 @@ function devices(count: number, reason: string, from = 0): LeftOutDevice[] {
 }
 
 Deno.test({
-  name: "leftOutDocuments(): every device in a document of its reason, and the first document last",
+  name: "leftOutDocuments() groups devices by reason, and puts the first document last",
   permissions: "none",
   fn() {
     const old = devices(TASK_PLAN_CHUNK_DEVICES_MAX + 1, "UpdaterTooOld");

@@ -87,7 +87,7 @@ pure("knownCapabilities(): an agent that has not asked its updater yet takes not
 });
 
 Deno.test({
-  name: "taskTargetState(): every state of a target",
+  name: "taskTargetState() covers every state of a target",
   permissions: "none",
   fn() {
     const { firstHeartbeat: _, ...silent } = systemSucceeded;

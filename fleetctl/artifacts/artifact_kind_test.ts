@@ -9,14 +9,14 @@ function program(machine: number, overrides: Readonly<Record<number, number>> = 
   return head;
 }
 
-Deno.test("artifactKind() knows programs of both architectures, and scripts", () => {
+Deno.test("artifactKind() recognizes programs of both architectures, and scripts", () => {
   assertEquals(artifactKind(program(62)), { form: "compiled", arch: "x86_64" });
   assertEquals(artifactKind(program(183)), { form: "compiled", arch: "aarch64" });
   assertEquals(artifactKind(program(183).subarray(0, 20)), { form: "compiled", arch: "aarch64" });
   assertEquals(artifactKind(new TextEncoder().encode("#!/usr/bin/env deno")), { form: "script" });
 });
 
-Deno.test("artifactKind() knows nothing else", () => {
+Deno.test("artifactKind() recognizes nothing else", () => {
   const heads = [
     program(3),
     program(62, { 4: 1 }),

@@ -24,7 +24,7 @@ const FILES = [
   },
 ] as const;
 
-Deno.test("a push is shown with what a release says of it", async () => {
+Deno.test("a push is shown with the artifact's entry for a release", async () => {
   const plan = pushPlan(FILES, "1.5.0", []);
   const { digest } = plan.top;
   const url = `oci://registry.example/fleet/agent@${digest}`;
@@ -66,7 +66,7 @@ const INSPECTION: Inspection = {
   ],
 };
 
-Deno.test("an inspection is shown with why a device rejects it, and what a release says of the rest", async () => {
+Deno.test("an inspection shows why a device rejects an artifact, and release entries for the rest", async () => {
   const text = renderInspection(TAGGED, INSPECTION, LAYOUT);
   await assertGolden("fleetctl/artifact_inspect.txt", text);
   assertEquals(inspectionProblem(INSPECTION), "aarch64 devices would reject it");

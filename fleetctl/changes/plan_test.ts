@@ -68,11 +68,11 @@ Deno.test("planApply() rejects an outdated document, but ignores status changes"
   assertEquals(assertThrows(() => at({ uid: "3f1d7a52-1f0e-4c77-9f5e-000000000000" }), FleetError).code, "E_CONFLICT");
 });
 
-Deno.test("planApply() restores a backup of what is gone", () => {
+Deno.test("planApply() restores a deleted resource from a backup", () => {
   assertEquals(planApply({ ...DEVICE_INPUT, uid: UID, generation: 7 }, null).result.action, "created");
 });
 
-Deno.test("planApply() warns of a revision that goes back, and of selectors that place nothing", () => {
+Deno.test("planApply() warns of a lower revision, and of selectors that match nothing", () => {
   assertEquals(planApply(INPUT, STORED).result.warnings, []);
   assertEquals(planApply({ ...INPUT, spec: { ...SPEC, revision: 3 } }, STORED).result.warnings, []);
   assert(

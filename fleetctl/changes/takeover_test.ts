@@ -72,7 +72,7 @@ Deno.test("an import that changes no device shows nothing and asks nothing", asy
   assertEquals([code, err, questions], [EXIT.ok, "", []]);
 });
 
-Deno.test("an old export shows its downgrades and container changes, and only a terminal is asked", async () => {
+Deno.test("an old export shows its downgrades and container changes, and prompts only on a terminal", async () => {
   const { fleet, importing } = await settled(["d1", "held", "offline"]);
   await changeFields("", fleet.store, "AgentRelease", "stable", () => ({ version: "1.10.0" }));
   await changeFields(
@@ -124,7 +124,7 @@ Deno.test("an import into an empty store is compared with what the devices repor
   ]);
 });
 
-Deno.test("a preview that cannot be made stops no script, and a terminal is still asked", async () => {
+Deno.test("a failed preview does not stop a script, and still prompts on a terminal", async () => {
   const { fleet, importing } = await settled();
   fleet.lose(BUCKETS.deviceInfo);
   const { code, err } = await importing("");

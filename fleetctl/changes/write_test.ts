@@ -38,7 +38,7 @@ Deno.test("applyInput() creates, configures and leaves alone", async () => {
   assertEquals((await store.get("Device", "d1"))?.spec.groups, []);
 });
 
-Deno.test("applyInput() repeats on the newest state while the operator writes status, up to its bound", async () => {
+Deno.test("applyInput() retries on the newest state while the operator writes status, up to a limit", async () => {
   const { store } = await MemoryFleet.open();
   await applyInput(store, { ...INPUT, spec: { groups: [] } });
   assertEquals((await applyInput(contended(store, CONFLICT_RETRIES_MAX), INPUT)).action, "configured");
@@ -50,7 +50,7 @@ Deno.test("applyInput() repeats on the newest state while the operator writes st
   assertEquals((await store.get("Device", "d1"))?.spec.groups, ["edge"]);
 });
 
-Deno.test("applyInput() takes a resource that somebody else creates in between", async () => {
+Deno.test("applyInput() handles a resource that someone else creates concurrently", async () => {
   const { store } = await MemoryFleet.open();
   const late: ResourceStore = {
     ...contended(store, 0),
@@ -74,7 +74,7 @@ Deno.test("applyInput() does not overwrite a spec that changed since the documen
   assertEquals((await store.get("Device", "d1"))?.spec.groups, ["newer"]);
 });
 
-Deno.test("applyInput() reads again after a write without an answer, and repeats it only if it did not happen", async () => {
+Deno.test("applyInput() rereads after an unanswered write, and repeats it only if it was lost", async () => {
   for (const lost of ["applied", "not-applied"] as const) {
     const { store, bus } = await MemoryFleet.open();
     bus.loseNextAnswer = lost;

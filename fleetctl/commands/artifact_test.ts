@@ -34,7 +34,7 @@ Deno.test("artifact push explains invalid arguments", async () => {
   assertStringIncludes(await usageOf(`artifact push ${REFERENCE} --agent-version 1.5.0`), "but got 0");
 });
 
-Deno.test("artifact inspect: a reference or a URL, and no login", async () => {
+Deno.test("artifact inspect accepts a reference or a URL, but no login", async () => {
   for (const reference of [REFERENCE, "https://artifacts.example/agent"]) {
     const parsed = await parseLine(`artifact inspect ${reference}`);
     assertEquals(parsed.kind, "run");

@@ -94,7 +94,7 @@ function section(text: string): string {
   return /\nSystem upgrade:\n(?: .*\n)+/.exec(text)?.[0].slice(1) ?? "";
 }
 
-Deno.test("describe device: the last system upgrade in full, the others in a line, and who has not answered", async () => {
+Deno.test("describe device details the last system upgrade, summarizes others, and shows unanswered ones", async () => {
   const fleet = await oneDevice();
   assertEquals(section(await describe(fleet)), "");
   await upgrade(fleet, 1, "upgrade-may", "failed", MAY);
@@ -119,7 +119,7 @@ Deno.test("describe device: the last system upgrade in full, the others in a lin
   );
 });
 
-Deno.test("describe device: a failed system upgrade says its command, its last lines, and what to do", async () => {
+Deno.test("describe device shows a failed system upgrade's command, last output and advice", async () => {
   const fleet = await oneDevice();
   await upgrade(fleet, 1, "upgrade-may", "failed", {
     ...MAY,
@@ -145,7 +145,7 @@ Deno.test("describe device: a failed system upgrade says its command, its last l
   assert(text.includes("fleetctl task run NAME --group GROUP -l device-id=device-1"), text);
 });
 
-Deno.test("describe device: one that runs comes before a later one that waits; a plan that is gone leaves the UID", async () => {
+Deno.test("describe device lists a running upgrade before a waiting one, and the UID if the plan is gone", async () => {
   const fleet = await oneDevice();
   await upgrade(fleet, 1, "first", "upgrading", { startedAt: ago(60_000), summary: { kernelBefore: "6.1.0" } });
   await upgrade(fleet, 2, "second", "failed", { startedAt: ago(30_000), reason: "Expired" });

@@ -118,7 +118,7 @@ Deno.test("describe device -o json includes the reported documents", async () =>
   assertEquals(data.advice[0].code, "RolledBack");
 });
 
-Deno.test("describe device shows what can be known when documents are missing or wrong", async () => {
+Deno.test("describe device shows what it can when documents are missing or invalid", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("new", []);
   const { out } = await describe(fleet, "Device", ["new"]);
@@ -133,7 +133,7 @@ Deno.test("describe device shows what can be known when documents are missing or
   assertEquals([json.heartbeat.state, json.upgradeStatus.state], ["unreadable", "unavailable"]);
 });
 
-Deno.test("describe device shows an attempt that waits for it", async () => {
+Deno.test("describe device shows a pending attempt", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.device("d1", ["edge"], sampleDeviceStatus({ desiredRelease: "r", desiredReason: "Pending" }));
   await fleet.report(BUCKETS.upgradeIntent, "d1", {

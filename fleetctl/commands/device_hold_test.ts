@@ -33,7 +33,7 @@ Deno.test("a hold with bad options is a usage error", async () => {
   assertEquals(await spec(), { groups: ["edge"] });
 });
 
-Deno.test("a local hold shows until its end, hides no failure, and cannot be ended from afar", async () => {
+Deno.test("a local hold shows until its end, hides no failure, and cannot be ended remotely", async () => {
   const { fleet, run } = await open();
   const localHold = { reason: "disk", until: ago(-600_000) };
   await fleet.device("d2", [], sampleDeviceStatus({ localHold, desiredReason: "Failed" }));

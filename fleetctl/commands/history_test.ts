@@ -47,7 +47,7 @@ Deno.test("release history says who changed what, and outlives the release", asy
   assertEquals(await fleet.access.taskHistory(), { found: [], unreadable: [] });
 });
 
-Deno.test("the longest name and an unruly author are recorded", async () => {
+Deno.test("the longest name and an oddly named author are recorded", async () => {
   const fleet = await MemoryFleet.open();
   const name = `${"a.".repeat(126)}a`;
   await runAs(fleet, { FLEETCTL_AUTHOR: "line\n".repeat(500) }, "apply -f -", name);

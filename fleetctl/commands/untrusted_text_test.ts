@@ -13,7 +13,7 @@ function apply(fleet: MemoryFleet, url: string, flags = "") {
   return runLine(fleet, `apply -f - ${flags}`, { readInput: async () => new TextEncoder().encode(manifest) });
 }
 
-Deno.test("people never see the signature of a URL, and programs get it whole", async () => {
+Deno.test("a URL's signature is hidden from people, but kept in machine-readable output", async () => {
   const fleet = await MemoryFleet.open();
   const created = await apply(fleet, signed("5ec1"), "--dry-run");
   await apply(fleet, signed("5ec1"));

@@ -16,7 +16,7 @@ async function offered(line: string, changes: Partial<FleetctlWorld> = {}): Prom
   return terminal.stdout.replaceAll(/(\t.*)?\n/g, " ").trim();
 }
 
-Deno.test("completion offers commands, options, fields and what is in the fleet", async () => {
+Deno.test("completion offers commands, options, fields and resource names", async () => {
   const cases = {
     "wa": "watch wait",
     "_": "",
@@ -48,7 +48,7 @@ Deno.test("completion offers commands, options, fields and what is in the fleet"
   for (const [line, words] of Object.entries(cases)) assertEquals(await offered(line), words, line);
 });
 
-Deno.test("completion asks the fleet that the line names, and is silent if that fails", async () => {
+Deno.test("completion queries the fleet that the command line names, and fails silently", async () => {
   let flags: unknown;
   const words = await offered(`--config ~/"my fleet.json" get --server=nats://a -n prod devices `, {
     environment: () => "/home/ops",

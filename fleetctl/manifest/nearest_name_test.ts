@@ -9,11 +9,11 @@ Deno.test("nearestName() finds typos, swapped letters and other spellings", () =
   assertEquals(nearestName("ALLOWEDGROUPS", KNOWN), "allowedGroups");
 });
 
-Deno.test("nearestName() does not guess what is far away", () => {
+Deno.test("nearestName() does not suggest a distant name", () => {
   for (const name of ["image", "replicas", "x", ""]) assertEquals(nearestName(name, KNOWN), undefined, name);
 });
 
-Deno.test("nearestName() takes the nearest of several", () => {
+Deno.test("nearestName() picks the nearest of several", () => {
   assertEquals(nearestName("labls", ["label", "labels"]), "labels");
   assertEquals(nearestName("sha", ["sha1", "sha256"]), "sha1");
 });

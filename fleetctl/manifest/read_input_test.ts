@@ -3,7 +3,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { listInputs } from "./read_input.ts";
 import { join } from "node:path";
 
-Deno.test("listInputs() takes the manifests of a folder, and no other files", async () => {
+Deno.test("listInputs() lists only the manifests in a folder", async () => {
   const folder = await Deno.makeTempDir();
   try {
     const error = await assertRejects(() => listInputs(folder), FleetError, "has no .yaml, .yml or .json file");

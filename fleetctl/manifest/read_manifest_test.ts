@@ -43,7 +43,7 @@ Deno.test("readManifest() reads devices and releases from one file", () => {
   assertEquals(inputs[1]?.input.labels, { site: "lab" });
 });
 
-Deno.test("readManifest() leaves out what a document does not say of revision and paused", () => {
+Deno.test("readManifest() leaves revision and paused unset if the document omits them", () => {
   const spec = read(RELEASE).inputs[0]?.input.spec;
   assertEquals(spec !== undefined && ("revision" in spec || "paused" in spec), false);
   const given = read(`${RELEASE}  revision: 3\n  paused: true\n`).inputs[0]?.input;
@@ -106,7 +106,7 @@ Deno.test("readManifest() refuses bad values with their path", () => {
   }
 });
 
-Deno.test("readManifest() reports everything that is wrong at once", () => {
+Deno.test("readManifest() reports all problems at once", () => {
   const text = RELEASE.replace("1.5.0\n", "x\n").replace("form: script", "form: exe").replace(
     "kind:",
     "kinds: 1\nkind:",
@@ -140,7 +140,7 @@ Deno.test("readManifest() corrects invalid values whose meaning is clear", () =>
   for (const [from, to] of clear) assertEquals(read(RELEASE.replace(from, to)), { inputs: expected, problems: [] }, to);
 });
 
-Deno.test("readManifest() takes merge keys, lists of kubectl, and byte-order marks between documents", () => {
+Deno.test("readManifest() accepts merge keys, kubectl lists, and byte-order marks between documents", () => {
   const merged = RELEASE.replace("    - arch: x86_64\n", "    - &one\n      arch: x86_64\n").replace(
     "  allowedGroups",
     "    - <<: *one\n      arch: aarch64\n  allowedGroups",
@@ -184,7 +184,7 @@ Deno.test("readManifest() names the first of thousands of mistakes with their li
   assertEquals(problems.filter(({ line }) => line !== undefined).length, FLEETCTL_PROBLEMS_MAX);
 });
 
-Deno.test("readManifest() helps with kinds and versions", () => {
+Deno.test("readManifest() suggests the right kind and version", () => {
   assertEquals(problemsOf(DEVICE.replace("Device", "device"))[0]?.hint, "did you mean Device?");
   assertEquals(problemsOf(DEVICE.replace("v1alpha1", "v1"))[0]?.hint, "write apiVersion: fleet.nationtech.io/v1alpha1");
   assertEquals(
@@ -194,7 +194,7 @@ Deno.test("readManifest() helps with kinds and versions", () => {
   assertEquals(problemsOf("just text")[0]?.message, "document: must be an object, not a string");
 });
 
-Deno.test("readManifest() holds a device's name and label to its id", () => {
+Deno.test("readManifest() requires a device's name and label to match its ID", () => {
   assertEquals(
     problemsOf(DEVICE.replace("device-1", "device.1"))[0]?.message,
     "metadata.name: is not a device id (lower-case letters, digits and inner hyphens)",
@@ -205,7 +205,7 @@ Deno.test("readManifest() holds a device's name and label to its id", () => {
   assertEquals(problemsOf(DEVICE.replace("site: lab", "device-id: device-1")), []);
 });
 
-Deno.test("readManifest() takes what get prints: stored metadata, status, and lists", () => {
+Deno.test("readManifest() accepts the output of get: stored metadata, status and lists", () => {
   const item = {
     apiVersion: "fleet.nationtech.io/v1alpha1",
     kind: "Device",
@@ -227,7 +227,7 @@ Deno.test("readManifest() takes what get prints: stored metadata, status, and li
   assertEquals([problem?.path, problem?.hint, problem?.line], ["items[1].spec.group", "did you mean groups?", 32]);
 });
 
-Deno.test("readManifest() has bounds for the file and for each document", () => {
+Deno.test("readManifest() limits the size of the file and of each document", () => {
   const problem = (text: string) => read(text).problems[0]?.message;
   assertEquals(problem(""), "file: has no documents");
   assertEquals(
@@ -251,7 +251,7 @@ Deno.test("repeatedInputs() names the second document for a resource", () => {
   ]);
 });
 
-Deno.test("readManifest() takes a file at its limits, and none above them", () => {
+Deno.test("readManifest() accepts a file at its limits, and rejects one above them", () => {
   const problem = (text: string) => read(text).problems[0]?.message;
   for (
     const [sizeBytes, expected] of [

@@ -19,7 +19,7 @@ Deno.test("readYamlDocuments() reads YAML 1.2, where yes and dates are texts", (
   assertEquals(read("a: yes\nb: 2026-01-31\nc: 0o10\n")[0]?.value, { a: "yes", b: "2026-01-31", c: 8 });
 });
 
-Deno.test("readYamlDocuments() takes exactly its bounds", () => {
+Deno.test("readYamlDocuments() accepts input exactly at its limits", () => {
   assertEquals(read(`a: ${"x".repeat(997)}`).length, 1);
   assertThrows(() => read(`a: ${"x".repeat(998)}`), FleetError, "file: has more than 1000 bytes");
   assertEquals(read("--- a\n--- b\n--- c\n").length, 3);
@@ -30,11 +30,11 @@ Deno.test("readYamlDocuments() takes exactly its bounds", () => {
   assertEquals(read(nested(33))[0]?.problem, { line: 1, message: "is nested deeper than 32 levels" });
 });
 
-Deno.test("readYamlDocuments() refuses what is not UTF-8", () => {
+Deno.test("readYamlDocuments() rejects invalid UTF-8", () => {
   assertThrows(() => readYamlDocuments(new Uint8Array([0x61, 0xff]), BOUNDS), FleetError, "file: is not UTF-8");
 });
 
-Deno.test("readYamlDocuments() names the line of what it cannot read", () => {
+Deno.test("readYamlDocuments() names the line of a syntax error", () => {
   const problem = (text: string) => read(text)[0]?.problem;
   assertEquals(problem("a: 1\nb: ]\n")?.line, 2);
   assertEquals(problem("a: 1\nb: 2\na: 3\n"), { line: 3, message: "a: is written twice" });

@@ -31,7 +31,7 @@ Deno.test("renderTable() aligns columns and leaves no space at the end of a line
   );
 });
 
-Deno.test("renderTable() cuts only what may be cut, to the width of the terminal", () => {
+Deno.test("renderTable() truncates only truncatable columns to fit the terminal", () => {
   const lines = renderTable(COLUMNS, ROWS, { width: 40, paint: plainPaint }).split("\n");
   assertEquals(lines[2], "a          1200  the candidate did not …");
   assertEquals(lines[2]?.length, 40);

@@ -20,7 +20,7 @@ function recorder(errIsTerminal: boolean) {
 
 const SOON = { afterMs: 1, everyMs: 1, everyInLogMs: 1 };
 
-Deno.test("withProgress() is silent about work that ends in time", async () => {
+Deno.test("withProgress() prints nothing for work that finishes quickly", async () => {
   const { terminal, written } = recorder(true);
   assertEquals(await withProgress(terminal, "reading", () => Promise.resolve(7)), 7);
   assertEquals(written, []);
@@ -37,7 +37,7 @@ Deno.test("withProgress() writes lines to a log", async () => {
   assert(/^fleetctl: applying, 3 of 9 documents \(\d+ms\)\n$/.test(written[1] ?? ""), written[1]);
 });
 
-Deno.test("withProgress() writes one line over and over on a terminal, and removes it, also after an error", async () => {
+Deno.test("withProgress() redraws one line on a terminal, and clears it even after an error", async () => {
   const { terminal, written, next } = recorder(true);
   await assertRejects(
     () =>

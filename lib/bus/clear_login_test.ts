@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { isLoopback } from "./clear_login.ts";
 
-Deno.test("isLoopback() knows the machine's own addresses", () => {
+Deno.test("isLoopback() recognizes the machine's own addresses", () => {
   for (const address of ["127.0.0.1", "127.255.255.254", "::1", "::ffff:127.0.0.1"]) {
     assertEquals(isLoopback(address), true);
   }

@@ -22,7 +22,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "parseDelivery() takes numbers up to the largest exact one of 15 digits, and nothing else for one",
+  name: "parseDelivery() accepts only numbers of up to 15 digits",
   permissions: "none",
   fn() {
     const largest = "9".repeat(15);
@@ -74,7 +74,7 @@ function openReader() {
   };
 }
 
-Deno.test("CaughtUp: finishes at the last existing entry", async () => {
+Deno.test("CaughtUp finishes at the last existing entry", async () => {
   const reader = openReader();
   reader.caughtUp.entry(3, 1);
   assertEquals(reader.asked, 0);
@@ -87,7 +87,7 @@ Deno.test("CaughtUp: finishes at the last existing entry", async () => {
   assertEquals([reader.asked, reader.times], [0, 1]);
 });
 
-Deno.test("CaughtUp: a count that reaches zero too early does not end it", async () => {
+Deno.test("CaughtUp does not finish when the count reaches zero too early", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   await reader.answer(12);
@@ -98,7 +98,7 @@ Deno.test("CaughtUp: a count that reaches zero too early does not end it", async
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: entries that arrive during the query count", async () => {
+Deno.test("CaughtUp counts entries that arrive during the query", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   reader.caughtUp.entry(9, 3);
@@ -106,7 +106,7 @@ Deno.test("CaughtUp: entries that arrive during the query count", async () => {
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: an idle heartbeat covers for a count that never reaches zero", async () => {
+Deno.test("CaughtUp finishes on an idle heartbeat if the count never reaches zero", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 2);
   reader.caughtUp.idle();
@@ -119,7 +119,7 @@ Deno.test("CaughtUp: an idle heartbeat covers for a count that never reaches zer
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: an empty bucket, and one that is emptied", async () => {
+Deno.test("CaughtUp handles an empty or emptied bucket", async () => {
   const reader = openReader();
   reader.caughtUp.idle();
   await reader.answer(0);
@@ -132,7 +132,7 @@ Deno.test("CaughtUp: an empty bucket, and one that is emptied", async () => {
   assertEquals(emptied.times, 1);
 });
 
-Deno.test("CaughtUp: under steady writes the target does not move", async () => {
+Deno.test("CaughtUp keeps its target fixed under steady writes", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   await reader.answer(10);
@@ -142,7 +142,7 @@ Deno.test("CaughtUp: under steady writes the target does not move", async () => 
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp: no callback after stop()", async () => {
+Deno.test("CaughtUp does not call back after stop()", async () => {
   const reader = openReader();
   reader.caughtUp.entry(7, 0);
   reader.caughtUp.stop();

@@ -24,7 +24,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "checkFilter() takes whole-token wildcards in the places where they mean something",
+  name: "checkFilter() accepts whole-token wildcards only where they are valid",
   permissions: "none",
   fn() {
     for (const filter of ["a", ">", "*", "a.>", "a.*.b", "*.*", "*.>"]) checkFilter(filter);
@@ -35,7 +35,7 @@ Deno.test({
 });
 
 Deno.test({
-  name: "a refused key is shown in part, however long it is",
+  name: "a long rejected key is truncated in the error",
   permissions: "none",
   fn() {
     const { message } = assertThrows(() => checkKey(" ".repeat(10_000)), FleetError);

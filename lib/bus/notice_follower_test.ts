@@ -103,7 +103,7 @@ followerTest("bounds its reads in a flood, and still finds a real write", async 
   assertEquals(fixture.events, ["relist"]);
 });
 
-followerTest("makes up for a lost notice that a later one follows", async (fixture) => {
+followerTest("recovers from a lost notice when a later one arrives", async (fixture) => {
   fixture.store("a.lost", 1);
   fixture.store("a.x", 2);
   await fixture.notice("a.x", 2);

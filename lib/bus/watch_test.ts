@@ -12,7 +12,7 @@ Deno.test("AbortableQueue gives items in order, whether they are pushed before o
   assertEquals(await queue.take(), 5);
 });
 
-Deno.test("AbortableQueue ends with its signal, with items and a taker waiting", async () => {
+Deno.test("AbortableQueue ends on abort, even with queued items or a waiting taker", async () => {
   const abort = new AbortController();
   const queue = new AbortableQueue<number>(abort.signal);
   const waiting = queue.take();

@@ -4,7 +4,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { errnoError, fileSystemError, tooLargeError } from "../durable/file_system.ts";
 import { guardedFileFault } from "./read_config.ts";
 
-Deno.test("guardedFileFault() blames the site for a file that cannot be read, and the reader for one that it refuses", () => {
+Deno.test("guardedFileFault() blames the site for an unreadable file, and the reader for a rejected one", () => {
   const site = ["ENOENT", "EACCES", "EPERM", "EIO", "ENOTDIR", "EISDIR", "EROFS", "UNKNOWN"];
   for (const errno of site) assertEquals(guardedFileFault(errnoError(errno, "read x")), "environment", errno);
   for (const code of ["E_FILE_MODE", "E_FILE_KIND"]) {

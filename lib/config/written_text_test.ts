@@ -15,13 +15,13 @@ function utf16(text: string, littleEndian: boolean): Uint8Array {
   return bytes;
 }
 
-Deno.test("writtenText() reads what editors save, with or without a mark", () => {
+Deno.test("writtenText() reads what editors save, with or without a BOM", () => {
   for (const bytes of [utf8("é\r\n"), utf8("\ufeffé\r\n"), utf16("\ufeffé\r\n", true), utf16("\ufeffé\r\n", false)]) {
     assertEquals(writtenText(bytes), "é\r\n");
   }
 });
 
-Deno.test("writtenSecret() is the secret without mark and line ends, and nothing else is taken from it", () => {
+Deno.test("writtenSecret() strips only the BOM and line endings", () => {
   for (const end of ["", "\n", "\r\n", "\r", "\n\n", "\r\n\r\n"]) {
     assertEquals(writtenSecret(utf8(`\ufeff pass\nword ${end}`)), " pass\nword ");
     assertEquals(writtenSecret(utf16(`\ufeff pass${end}`, true)), " pass");
@@ -36,7 +36,7 @@ function problem(text: string): string {
   return error.message;
 }
 
-Deno.test("parseWrittenJson() names place and cause of what people write", () => {
+Deno.test("parseWrittenJson() names the position and cause of common mistakes", () => {
   const quotes = 'keys and strings need straight double quotes (")';
   const word = 'expected a string in double quotes ("), a number, true, false or null';
   const cases: readonly (readonly [text: string, problem: string])[] = [
@@ -77,13 +77,13 @@ Deno.test("parseWrittenJson() reports a duplicate key, and takes the last one as
   assertEquals(parseWrittenJson(many).repeated.length, CONFIG_PROBLEMS_MAX);
 });
 
-Deno.test("parseWrittenJson() takes documents up to the depth of the others", () => {
+Deno.test("parseWrittenJson() has the same depth limit as other documents", () => {
   const nested = (depth: number) => "[".repeat(depth) + "]".repeat(depth);
   parseWrittenJson(nested(JSON_DEPTH_MAX));
   assert(problem(nested(JSON_DEPTH_MAX + 1)).endsWith(`the document is nested deeper than ${JSON_DEPTH_MAX} levels`));
 });
 
-Deno.test("parseWrittenJson() reads and refuses what the reader of wire documents does", () => {
+Deno.test("parseWrittenJson() accepts and rejects the same input as the wire parser", () => {
   const seed = freshSeed();
   const random = seededRandom(seed);
   const parts = [

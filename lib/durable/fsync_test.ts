@@ -47,7 +47,7 @@ for (const [sizeBytes, begun] of [[EVERY_BYTES - 1, false], [EVERY_BYTES, true],
   });
 }
 
-Deno.test("writing goes on while a sync runs, and one sync runs at a time", async () => {
+Deno.test("writes continue during a sync, and only one sync runs at a time", async () => {
   const { inner, file } = scripted();
   for (let index = 0; index < 4; index++) await file.write(new Uint8Array(EVERY_BYTES));
   assertEquals(inner.log, ["write 100", "sync", "write 100", "write 100", "write 100"]);
@@ -59,7 +59,7 @@ Deno.test("writing goes on while a sync runs, and one sync runs at a time", asyn
   assertEquals(inner.log.filter((line) => line === "sync").length, 2);
 });
 
-Deno.test("sync() and close() wait for the sync that runs, and sync() then makes durable", async () => {
+Deno.test("sync() and close() wait for a running sync, and sync() then makes the data durable", async () => {
   const { inner, file } = scripted();
   await file.write(new Uint8Array(EVERY_BYTES));
   const synced = file.sync();
@@ -72,7 +72,7 @@ Deno.test("sync() and close() wait for the sync that runs, and sync() then makes
   await synced;
 });
 
-Deno.test("a sync that failed behind a write fails the next write and every sync, and is never tried again", async () => {
+Deno.test("a failed background sync fails the next write and every sync, and is never retried", async () => {
   const { inner, file } = scripted();
   await file.write(new Uint8Array(EVERY_BYTES));
   inner.syncs[0]?.reject(new FleetError("broken", { code: "E_FS_EIO" }));

@@ -37,18 +37,18 @@ Deno.test("a journal has the documented form", () => {
   assertEquals(new TextDecoder().decode(bytes), `{"body":{"a":[],"b":1},"schema":1,"seq":1,"sha256":"${sha256}"}\n`);
 });
 
-Deno.test("a journal that was encoded decodes to the same content", () => {
+Deno.test("a journal round-trips through the codec", () => {
   assertEquals(decodeJournal(encodeJournal(SAMPLE, JOURNAL_MAX_BYTES), READER), SAMPLE);
 });
 
-Deno.test("members of the body that the reader does not know are covered by the checksum and left out", () => {
+Deno.test("unknown members of the body are covered by the checksum and then dropped", () => {
   const bytes = framed(SCHEMA, 1, { ...SAMPLE.body, later: true });
   assertEquals(decodeJournal(bytes, READER).body, SAMPLE.body);
   const flipped = bytesOf(new TextDecoder().decode(bytes).replace('"later":true', '"later":null'));
   assertCorrupt(flipped, "checksum");
 });
 
-Deno.test("every flipped bit of a journal is found", () => {
+Deno.test("every flipped bit of a journal is detected", () => {
   const bytes = encodeJournal(SAMPLE, JOURNAL_MAX_BYTES);
   for (let bit = 0; bit < bytes.byteLength * 8; bit++) {
     const flipped = bytes.slice();
@@ -57,13 +57,13 @@ Deno.test("every flipped bit of a journal is found", () => {
   }
 });
 
-Deno.test("every truncation of a journal is found", () => {
+Deno.test("every truncation of a journal is detected", () => {
   const bytes = encodeJournal(SAMPLE, JOURNAL_MAX_BYTES);
   assertCorrupt(new Uint8Array(), "truncated", "Cannot trust the journal: it is empty");
   for (let length = 1; length < bytes.byteLength; length++) assertCorrupt(bytes.slice(0, length), "truncated");
 });
 
-Deno.test("torn files are found: zeroes, a zeroed half, the tail of a longer one", () => {
+Deno.test("torn files are detected: zeroes, a zeroed half, the tail of a longer file", () => {
   const bytes = encodeJournal(SAMPLE, JOURNAL_MAX_BYTES);
   assertCorrupt(new Uint8Array(4_096), "truncated");
   assertCorrupt(bytes.slice().fill(0, 0, bytes.byteLength / 2), "json");
@@ -73,7 +73,7 @@ Deno.test("torn files are found: zeroes, a zeroed half, the tail of a longer one
   assertCorrupt(mixed, "json");
 });
 
-Deno.test("trailing data, white space, another order and a repeated member are found", () => {
+Deno.test("trailing data, whitespace, reordered and repeated members are detected", () => {
   const source = new TextDecoder().decode(encodeJournal(SAMPLE, JOURNAL_MAX_BYTES));
   assertCorrupt(bytesOf(`${source}x`), "truncated");
   assertCorrupt(bytesOf(`${source}${source}`), "json");
@@ -84,14 +84,14 @@ Deno.test("trailing data, white space, another order and a repeated member are f
   assertCorrupt(bytesOf(source.replace("2000", "2e3")), "form");
 });
 
-Deno.test("another schema is called newer or older", () => {
+Deno.test("a different schema is reported as newer or older", () => {
   const newer = "Cannot trust the journal: its schema is 4, newer than the 3 that this program reads";
   assertCorrupt(framed(SCHEMA + 1, 1, { unknown: [] }), "schema", newer);
   assertCorrupt(bytesOf('{"schema":4,"anything":1}\n'), "schema", newer);
   assertCorrupt(framed(SCHEMA - 1, 1, SAMPLE.body), "schema", "older than the 3");
 });
 
-Deno.test("a broken frame is found", () => {
+Deno.test("a broken frame is detected", () => {
   assertCorrupt(bytesOf("[]\n"), "schema");
   assertCorrupt(bytesOf("{}\n"), "schema");
   assertCorrupt(bytesOf('{"schema":0}\n'), "schema");
@@ -102,7 +102,7 @@ Deno.test("a broken frame is found", () => {
   assertCorrupt(bytesOf(`${"[".repeat(JSON_DEPTH_MAX + 1)}\n`), "json", "nested deeper");
 });
 
-Deno.test("a body that breaks its contract is named with its field", () => {
+Deno.test("an invalid body is reported with its field", () => {
   const error = assertCorrupt(framed(SCHEMA, 1, { name: "x", counts: [1, "2"] }), "body", "counts[1]");
   assertEquals(error.field, "counts[1]");
 });

@@ -35,7 +35,7 @@ for (const taken of [TEMP_NAME_TRIES_MAX - 2, TEMP_NAME_TRIES_MAX - 1, TEMP_NAME
   });
 }
 
-Deno.test("replaceFile() gives the new file its mode, whatever the old one had", async () => {
+Deno.test("replaceFile() sets the new file's mode regardless of the old one's", async () => {
   const fs = new MemoryFileSystem();
   await replaceFile(fs, "/f", CONTENT, { mode: 0o644 });
   await replaceFile(fs, "/f", CONTENT, { mode: 0o640 });
@@ -61,7 +61,7 @@ Deno.test("replaceFileWith() returns what the writer returns, and leaves the old
   assertEquals([(await fs.stat("/f"))?.sizeBytes, await fs.list("/")], [6, ["f"]]);
 });
 
-Deno.test("a temporary name is beside its target and is never the same", () => {
+Deno.test("a temporary name is unique and in its target's directory", () => {
   assertMatch(tempPath("/var/lib/x.json"), /^\/var\/lib\/\.x\.json\.[0-9a-f]{16}\.tmp$/);
   assertMatch(tempPath("/x"), /^\/\.x\.[0-9a-f]{16}\.tmp$/);
   assertNotEquals(randomSuffix(), randomSuffix());

@@ -3,7 +3,7 @@ import { sha256Hex } from "../../contracts/digest.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { Sha256Stream } from "./sha256_stream.ts";
 
-Deno.test("the digest of a stream does not depend on how it is cut", () => {
+Deno.test("the digest of a stream does not depend on its chunking", () => {
   const seed = crypto.getRandomValues(new Uint32Array(1))[0] ?? 0;
   const bytes = Uint8Array.from({ length: 10_000 }, (_, index) => (index * 31 + seed) & 0xff);
   for (const chunkBytes of [1, 63, 64, 65, 4_096, 10_000]) {
@@ -14,7 +14,7 @@ Deno.test("the digest of a stream does not depend on how it is cut", () => {
   }
 });
 
-Deno.test("hex() can be asked before the end and more than once", () => {
+Deno.test("hex() can be called before the end and more than once", () => {
   const digest = new Sha256Stream(3);
   assertEquals(digest.hex(), sha256Hex(""));
   digest.update(new TextEncoder().encode("ab"));

@@ -16,14 +16,14 @@ function refusal(some: Partial<BodyRequest>, status: number, headers: Record<str
   return `${error.code} ${error.failureClass}`;
 }
 
-Deno.test("planBody() takes a length at the limit and refuses one above it before the body", () => {
+Deno.test("planBody() accepts a length at the limit, and rejects a larger one before the body", () => {
   const at = (length: number) => plan({}, 200, { "content-length": `${length}` }).totalBytes;
   assertEquals(at(MAX_BYTES - 1), MAX_BYTES - 1);
   assertEquals(at(MAX_BYTES), MAX_BYTES);
   assertEquals(refusal({}, 200, { "content-length": `${MAX_BYTES + 1}` }), "E_FETCH_TOO_LARGE policy");
 });
 
-Deno.test("planBody() leaves a missing or invalid length to the counting, and knows whether there is an end", () => {
+Deno.test("planBody() counts bytes if the length is missing or invalid, and knows if an end is marked", () => {
   for (const headers of [{}, { "content-length": "-1" }, { "content-length": "many" }]) {
     const { totalBytes, hasEnd } = plan({}, 200, headers);
     assertEquals([totalBytes, hasEnd], [undefined, false]);
@@ -38,7 +38,7 @@ Deno.test("planBody() refuses every redirect", () => {
   }
 });
 
-Deno.test("planBody() reports a wrong release from a server in trouble by the status", () => {
+Deno.test("planBody() tells a wrong release from a failing server by the status code", () => {
   for (const status of [201, 204, 206, 300, 304, 400, 401, 403, 404, 410, 416, 451]) {
     assertEquals(refusal({}, status), "E_FETCH_STATUS policy");
   }
@@ -47,7 +47,7 @@ Deno.test("planBody() reports a wrong release from a server in trouble by the st
   }
 });
 
-Deno.test("planBody() remembers an encoding, which refuses nothing", () => {
+Deno.test("planBody() records an encoding without rejecting it", () => {
   for (const encoding of ["gzip", "aws-chunked", "utf-8", "identity, gzip"]) {
     assertEquals(plan({}, 200, { "content-encoding": encoding }).encoding, encoding);
   }
@@ -56,7 +56,7 @@ Deno.test("planBody() remembers an encoding, which refuses nothing", () => {
   assertEquals(refusal({}, 200, long), "E_FETCH_ENCODING policy");
 });
 
-Deno.test("planBody() blames nobody's release for a web page with the wrong length", () => {
+Deno.test("planBody() does not blame the release for a web page of the wrong length", () => {
   const html = { "content-type": "text/html; charset=utf-8" };
   assertEquals(plan({}, 200, html).isPage, true);
   assertEquals(plan({}, 200, { "content-type": "text/plain" }).isPage, false);
@@ -64,7 +64,7 @@ Deno.test("planBody() blames nobody's release for a web page with the wrong leng
   assertEquals(refusal(REST, 200, { ...html, "content-length": "9" }), "E_FETCH_PAGE environment");
 });
 
-Deno.test("planBody() takes the rest of an artifact from where it was asked for only, whatever its tag is", () => {
+Deno.test("planBody() accepts a partial response only at the requested offset, whatever its ETag", () => {
   const headers = { "content-range": "bytes 10-99/100", "content-length": "90", etag: '"v1"' };
   const expected = { skipBytes: 0, totalBytes: 100, hasEnd: true, encoding: undefined, isPage: false };
   assertEquals(plan(REST, 206, headers), expected);
@@ -74,14 +74,14 @@ Deno.test("planBody() takes the rest of an artifact from where it was asked for 
   assertEquals(refusal(REST, 206, { "content-range": `bytes 10-2000/${MAX_BYTES + 1}` }), "E_FETCH_TOO_LARGE policy");
 });
 
-Deno.test("planBody() reports a server that gives no part from one that gives nothing now", () => {
+Deno.test("planBody() tells a server that refuses ranges from one that is unavailable", () => {
   for (const status of [400, 403, 404, 416, 500, 501, 502]) {
     assertEquals(refusal(REST, status), "E_FETCH_RANGE environment");
   }
   for (const status of [408, 429, 503, 504]) assertEquals(refusal(REST, status), "E_FETCH_STATUS environment");
 });
 
-Deno.test("planBody() skips what is there when the server sends the artifact whole", () => {
+Deno.test("planBody() skips the bytes it already has when the server sends the whole artifact", () => {
   for (const isRange of [false, true]) {
     assertEquals(plan({ ...REST, isRange }, 200, { "content-length": "100" }).skipBytes, 10);
     assertEquals(refusal({ ...REST, isRange }, 200, { "content-length": "9" }), "E_FETCH_RANGE environment");

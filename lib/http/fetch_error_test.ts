@@ -20,12 +20,12 @@ function foreign(detail: string): Error {
   });
 }
 
-Deno.test("shownUrl() leaves out what may hold a secret", () => {
+Deno.test("shownUrl() omits the parts that may hold a secret", () => {
   assertEquals(shownUrl("https://host:1/agent?signature=x#y"), "https://host:1/agent");
   assertEquals(shownUrl("https://host/agent#y?z"), "https://host/agent");
 });
 
-Deno.test("requestError() sorts by what the runtime says and not by what the URL says", () => {
+Deno.test("requestError() classifies by the runtime's message, not by the URL", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["invalid peer certificate: UnknownIssuer", "E_FETCH_TLS"],
     ["invalid peer certificate: certificate expired: verification time 1", "E_FETCH_TLS"],
@@ -47,24 +47,24 @@ Deno.test("requestError() sorts by what the runtime says and not by what the URL
   }
 });
 
-Deno.test("requestError() takes a blocked port for a wrong release", () => {
+Deno.test("requestError() blames the release for a blocked port", () => {
   const error = requestError(PLACE, new TypeError("Fetch failed: Requests to port 6000 are blocked"));
   assertEquals([error.code, error.failureClass], ["E_FETCH_URL", "policy"]);
 });
 
-Deno.test("errors that are typed already stay as they are", () => {
+Deno.test("already typed errors pass through unchanged", () => {
   const typed = new FleetError("x", { code: "E_X" });
   assertEquals(requestError(PLACE, typed), typed);
   assertEquals(bodyError(PLACE, 1, 2, typed), typed);
 });
 
-Deno.test("bodyError() says how much came", () => {
+Deno.test("bodyError() reports how many bytes arrived", () => {
   assertStringIncludes(bodyError(PLACE, 5, 10, undefined).message, "after 5 of 10 bytes");
   assertStringIncludes(bodyError(PLACE, 5, undefined, undefined).message, "after 5 bytes");
   assertEquals(fetchError(PLACE, "E_FETCH_RANGE", "x", "policy").retry, "permanent");
 });
 
-Deno.test("isRetryable() is true for faults of the environment that may pass by themselves", () => {
+Deno.test("isRetryable() is true for transient environment faults", () => {
   const environment = (code: string) => fetchError(PLACE, code, "x", "environment");
   for (const code of ["E_FETCH_CONNECT", "E_FETCH_DNS", "E_FETCH_TRUNCATED", "E_FETCH_TIMEOUT", "E_FETCH_STATUS"]) {
     assertEquals(isRetryable(environment(code)), true, code);
@@ -76,7 +76,7 @@ Deno.test("isRetryable() is true for faults of the environment that may pass by 
   assertEquals(isRetryable(new TypeError("x")), false);
 });
 
-Deno.test("a server asks to wait in seconds or until a date, which its own clock gives a meaning", () => {
+Deno.test("Retry-After is read as seconds, or as a date on the server's own clock", () => {
   const date = "Wed, 21 Oct 2015 07:28:00 GMT";
   const cases: readonly (readonly [Record<string, string>, number | undefined])[] = [
     [{ "retry-after": "0" }, 0],
@@ -93,7 +93,7 @@ Deno.test("a server asks to wait in seconds or until a date, which its own clock
   }
 });
 
-Deno.test("a busy server is left alone for what it asks and up to half as much again, within the time that is left", () => {
+Deno.test("a retry waits 1 to 1.5 times Retry-After, within the remaining time", () => {
   const pause = (askedMs: number | undefined, leftMs: number, failures: number, random: number) =>
     busyPauseMs(askedMs, leftMs, failures, { minMs: 500, maxMs: 15_000, random: () => random });
   assertEquals([0, 0.5, 0.999].map((random) => pause(60_000, 300_000, 0, random)), [60_000, 75_000, 89_970]);

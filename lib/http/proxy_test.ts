@@ -7,7 +7,7 @@ function urlOf(variables: Readonly<Record<string, string>>, url = "https://host.
   return proxyFor(url, (name) => variables[name])?.url;
 }
 
-Deno.test("a proxy is found as curl finds it: lower case first, https_proxy before all_proxy, nothing in an empty one", () => {
+Deno.test("a proxy is chosen as in curl: lower case first, https_proxy before all_proxy, empty ignored", () => {
   const all = { https_proxy: "http://a", HTTPS_PROXY: "http://b", all_proxy: "http://c", ALL_PROXY: "http://d" };
   const found = [];
   for (const name of Object.keys(all)) {
@@ -18,7 +18,7 @@ Deno.test("a proxy is found as curl finds it: lower case first, https_proxy befo
   assertEquals(urlOf({ http_proxy: PROXY, HTTP_PROXY: PROXY }), undefined, "those are for http URLs");
 });
 
-Deno.test("a proxy without a scheme is one for http; its login stays; what the runtime cannot speak to is none", () => {
+Deno.test("a proxy defaults to http, keeps its credentials, and is ignored if unsupported", () => {
   const cases = [
     ["proxy.example:3128", PROXY],
     ["http://user@proxy.example:3128", "http://user:@proxy.example:3128"],
@@ -33,7 +33,7 @@ Deno.test("a proxy without a scheme is one for http; its login stays; what the r
   assertEquals(proxyFor("https://a/", () => "http://[::1]")?.hostname, "::1");
 });
 
-Deno.test("no_proxy takes domains in any case, wildcards, ports, addresses and networks", () => {
+Deno.test("no_proxy accepts domains in any case, wildcards, ports, addresses and networks", () => {
   const cases: readonly (readonly [host: string, yes: readonly string[], no: readonly string[]])[] = [
     [
       "a.Site.example",

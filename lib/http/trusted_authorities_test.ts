@@ -44,7 +44,7 @@ async function inWorld(test: (world: World) => Promise<void>): Promise<void> {
   }
 }
 
-Deno.test("certificatesIn() takes each certificate by itself, whatever is between, around and within", () => {
+Deno.test("certificatesIn() extracts each certificate, ignoring stray text", () => {
   const one = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
   const together = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----";
   assertEquals(certificatesIn(`\ufeff# ours\r\n${together}${together}`), [one, one]);
@@ -54,7 +54,7 @@ Deno.test("certificatesIn() takes each certificate by itself, whatever is betwee
   assertEquals(certificatesIn(together.slice(0, 40)), []);
 });
 
-Deno.test("systemPlaces() is the usual store, or what SSL_CERT_FILE and SSL_CERT_DIR name", () => {
+Deno.test("systemPlaces() returns the default store, or SSL_CERT_FILE and SSL_CERT_DIR", () => {
   const placesOf = (variables: Record<string, string>) => systemPlaces((name) => variables[name]);
   assertEquals(placesOf({})[0]?.[0], "/etc/ssl/certs/ca-certificates.crt");
   assertEquals(placesOf({ SSL_CERT_FILE: "", SSL_CERT_DIR: "" }), placesOf({}));
@@ -62,7 +62,7 @@ Deno.test("systemPlaces() is the usual store, or what SSL_CERT_FILE and SSL_CERT
   assertEquals(placesOf({ SSL_CERT_FILE: "/a.pem", SSL_CERT_DIR: "/b:/c" }), [["/a.pem"], ["/b"], ["/c"]]);
 });
 
-Deno.test("trustedAuthorities() reads the first place that holds any, and the file beside it", () =>
+Deno.test("trustedAuthorities() reads the first location with certificates, plus the CA file", () =>
   inWorld(async ({ certificates: [first = "", second = "", third = ""], directory, trusted, write }) => {
     const bundle = await write("bundle.pem", `${first}${second}`);
     const other = await write("other.pem", third);
@@ -73,7 +73,7 @@ Deno.test("trustedAuthorities() reads the first place that holds any, and the fi
     assertEquals(trusted(undefined, [[`${directory}/missing`]]), []);
   }));
 
-Deno.test("trustedAuthorities() reads a folder by the names that OpenSSL looks for, and without any all of it", () =>
+Deno.test("trustedAuthorities() reads a folder's OpenSSL hash names, or every file if it has none", () =>
   inWorld(async ({ certificates: [first = "", second = ""], directory, trusted, write }) => {
     await write("hashed/0a1b2c3d.0", first);
     await write("hashed/left.pem", second);
@@ -98,7 +98,7 @@ Deno.test("trustedAuthorities() reads a folder up to its limit", () =>
     assertEquals(trusted(undefined, [[`${directory}/many`]]), ["first", "second"]);
   }));
 
-Deno.test("trustedAuthorities() leaves out what the runtime cannot read, and trusts the others", () =>
+Deno.test("trustedAuthorities() skips certificates that the runtime cannot read", () =>
   inWorld(async ({ certificates: [first = "", second = ""], trusted, write }) => {
     const broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     const store = await write("store.pem", `${broken}${first}\n${first.slice(0, 200)}\n${second}`);

@@ -24,7 +24,7 @@ Deno.test("parseChallenges() reads what registries send", () => {
   assertEquals(parseChallenges('Bearer realm="a\\"b"'), [{ kind: "bearer", realm: 'a"b' }]);
 });
 
-Deno.test("parseChallenges() takes nothing from what it cannot read", () => {
+Deno.test("parseChallenges() ignores malformed input", () => {
   for (const header of [null, "", ",", "Bearer", "Bearer x", "Digest realm=a", 'realm="x"', "=", '"', "Bearer =x"]) {
     assertEquals(parseChallenges(header), [], `${header}`);
   }
@@ -32,7 +32,7 @@ Deno.test("parseChallenges() takes nothing from what it cannot read", () => {
   assertEquals(parseChallenges('Bearer service="x"'), []);
 });
 
-Deno.test("parseChallenges() at its limit, and in time", () => {
+Deno.test("parseChallenges() parses a header at its limit quickly", () => {
   const start = 'Basic x="';
   for (const extra of [-1, 0, 1]) {
     const header = `${start}${"y".repeat(OCI_CHALLENGE_MAX_CHARS + extra - start.length - 1)}"`;
@@ -52,7 +52,7 @@ function urlOf(realm: string, more: { service?: string; scope?: string } = {}): 
   return "url" in asked ? asked.url : asked.problem;
 }
 
-Deno.test("tokenUrl() asks for what the registry names, or for the repository", () => {
+Deno.test("tokenUrl() requests the registry's scope, or else the repository", () => {
   assertEquals(urlOf("https://auth.example/token"), "https://auth.example/token?scope=repository%3Aa%2Fb%3Apull");
   assertEquals(
     urlOf("https://auth.example/token?x=1#y", { service: "a b&c", scope: "repository:a:pull registry:catalog:*" }),
@@ -70,7 +70,7 @@ Deno.test("tokenUrl() refuses realms that are not https, or not a service", () =
   }
 });
 
-Deno.test("tokenOf() takes a token that is valid in a header", () => {
+Deno.test("tokenOf() accepts a token that is valid in a header", () => {
   assertEquals(tokenOf({ token: "a.b-c_d~+/=" }), "a.b-c_d~+/=");
   assertEquals(tokenOf({ access_token: "x" }), "x");
   for (const value of [null, 1, "x", [], {}, { token: 1 }, { token: "" }, { token: "a b" }, { token: "a\r\nx: y" }]) {
@@ -101,7 +101,7 @@ Deno.test("loginOf() finds logins under the names that docker and podman write",
   assertEquals(login("https://index.docker.io/v1/", HOST), undefined);
 });
 
-Deno.test("loginOf() says what is wrong with a file, and never what is in it", () => {
+Deno.test("loginOf() explains an invalid file without revealing its content", () => {
   const cases: readonly (readonly [unknown, string])[] = [
     [{ [HOST]: {} }, "is stored in a credential helper"],
     [{ [HOST]: null }, "is stored in a credential helper"],

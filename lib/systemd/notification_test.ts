@@ -18,7 +18,7 @@ for (
     { status: "" },
   ] satisfies Notification[]
 ) {
-  Deno.test(`${JSON.stringify(notification)} decodes to itself`, () => {
+  Deno.test(`${JSON.stringify(notification)} round-trips`, () => {
     assertEquals(decodeNotification(encodeNotification(notification)), notification);
   });
 }
@@ -45,7 +45,7 @@ for (const [excess, read] of [[-1, true], [0, true], [1, false]] as const) {
   });
 }
 
-Deno.test("what is not understood is ignored", () => {
+Deno.test("unknown lines of a notification are ignored", () => {
   const understood = (source: string) => decodeNotification(ENCODER.encode(source));
   assertEquals(understood(""), null);
   assertEquals(understood("FDSTORE=1\nnonsense\n=\nREADY=0\nREADY\nSTOPPING=yes\nWATCHDOG=trigger"), null);

@@ -25,7 +25,7 @@ function entry(document: unknown, revision = 7): BusEntry {
   return { key: `d1.${UID}`, value: new TextEncoder().encode(text), revision, receivedAtMs: 1_000, deleted: false };
 }
 
-Deno.test("an entry is known by its name, its generation and its bytes", () => {
+Deno.test("an entry is cached as its name, generation and size", () => {
   const interner = new Interner();
   const { held, problem } = readEntry(entry(ENTRY), UID, interner);
   assertEquals([held.name, held.generation, held.revision, problem], ["web", 3, 7, undefined]);
@@ -34,7 +34,7 @@ Deno.test("an entry is known by its name, its generation and its bytes", () => {
   assert(readEntry(entry({ ...ENTRY, podmanV0: {} }), UID, interner).held.digest !== held.digest);
 });
 
-Deno.test("an entry that cannot be read is kept with its problem, which is reported each time", () => {
+Deno.test("an unreadable entry is cached with its problem, which is reported each time", () => {
   const interner = new Interner();
   for (const document of ["{", { ...ENTRY, deploymentId: "another" }, { ...ENTRY, name: "A B" }]) {
     for (let time = 0; time < 2; time++) {
@@ -47,14 +47,14 @@ Deno.test("an entry that cannot be read is kept with its problem, which is repor
   assertEquals(elsewhere.problem, "deploymentId: is not the one of the key");
 });
 
-Deno.test("a generation that cannot be read counts nothing", () => {
+Deno.test("an unreadable generation counts no entries", () => {
   const right = { schema: 1, generation: 5, entries: 2, updatedAt: "2026-06-01T00:00:00.000Z" };
   assertEquals(readGeneration(entry(right)), { held: { revision: 7, value: { generation: 5, entries: 2 } } });
   const { held, problem } = readGeneration(entry({ ...right, entries: -1 }));
   assertEquals([held, problem?.split(":")[0]], [{ revision: 7, value: null }, "entries"]);
 });
 
-Deno.test("a report that cannot be read says that it is pending", () => {
+Deno.test("an unreadable report counts as pending", () => {
   const interner = new Interner();
   assertEquals(readReport(entry(REPORT), "d1", UID, interner).held, {
     revision: 7,

@@ -46,7 +46,7 @@ const STATUS = {
   postMortem: { stage: "start", result: "exit-code" },
 };
 
-Deno.test("a device info is kept with its receipt, and equal parts of two devices are one in memory", () => {
+Deno.test("a device info is cached with its receipt, and devices share equal parts in memory", () => {
   const { value } = hold(BUCKETS.deviceInfo, INFO);
   const { schema: _schema, deviceId: _id, bootId: _boot, startedAt: _start, updatedAt: _update, ...rest } = INFO;
   assertEquals<unknown>(value, { ...rest, receivedAtMs: 9, process: value?.process });
@@ -55,7 +55,7 @@ Deno.test("a device info is kept with its receipt, and equal parts of two device
   assert(value !== null && value.os === other?.os && value.updater === other.updater);
 });
 
-Deno.test("an upgrade status is kept without what only the device's own records need", () => {
+Deno.test("an upgrade status is cached without the fields that only the device needs", () => {
   assertEquals(hold(BUCKETS.upgradeStatus, STATUS), {
     revision: 7,
     receivedAtMs: 9,
@@ -75,12 +75,12 @@ Deno.test("an upgrade status is kept without what only the device's own records 
   assertEquals(hold(BUCKETS.upgradeStatus, { ...STATUS, transitions: [] }).value?.rolledBack, false);
 });
 
-Deno.test("a rejected intent without a UUID is known by its revision", () => {
+Deno.test("a rejected intent without a UUID is identified by its revision", () => {
   const { attemptId: _attemptId, ...rejected } = STATUS;
   assertEquals(hold(BUCKETS.upgradeStatus, { ...rejected, rejectedRevision: 3 }).value?.rejectedRevision, 3);
 });
 
-Deno.test("a heartbeat is kept as what it blocks and defers", () => {
+Deno.test("a heartbeat is cached as its blockers and deferrals", () => {
   const deferred = { attemptId: A1, reason: "DiskLow", since: "2026-06-01T00:00:00.000Z" };
   assertEquals(hold(BUCKETS.deviceHeartbeat, sampleHeartbeat("d1", { uptimeMs: 1 })).value, {});
   assertEquals(hold(BUCKETS.deviceHeartbeat, sampleHeartbeat("d1", { deferred, blocked: "x" })).value, {
@@ -93,7 +93,7 @@ Deno.test("a heartbeat is kept as what it blocks and defers", () => {
 const ARTIFACT = { url: "https://h/a", maxBytes: 1, sha256: digest("2") };
 const INTENT = { schema: 1, attemptId: A1, deviceId: "d1", targetVersion: "1.1.0", arch: "x86_64", artifact: ARTIFACT };
 
-Deno.test("an intent is kept as what identifies it", () => {
+Deno.test("an intent is cached as its identifying fields", () => {
   assertEquals(hold(BUCKETS.upgradeIntent, INTENT).value, {
     attemptId: A1,
     targetVersion: "1.1.0",

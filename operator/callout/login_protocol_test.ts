@@ -37,7 +37,7 @@ Deno.test("a request must be encrypted, intact, complete and small", () => {
   ) assertThrows(() => open(bytes), Error, problem);
 });
 
-Deno.test("a login ends in the last tenth of its token's life", () => {
+Deno.test("a login expires in the last tenth of its token's lifetime", () => {
   const ends = [0, 0.5, 0.999].map((random) => {
     const answer = sealAnswer(keys, open(sealed(jwt())), { admitted: true, deviceId: "a", expiresS: 1_000 }, 0, random);
     const text = new TextDecoder().decode(server.open(answer, keys.encryption.publicKey) ?? undefined);

@@ -136,7 +136,7 @@ Deno.test("intent markers and results stay until their run is known to have ende
   }
 });
 
-Deno.test("only a crowded bucket takes values, and only the oldest unneeded ones of its largest device", async () => {
+Deno.test("only a crowded bucket loses values: the oldest unneeded ones of its largest device", async () => {
   const world = await open();
   world.put(BUCKETS.desiredState, ["d1.desired"]);
   world.deployments.putReport("d1", "unknown", REPORT);

@@ -34,7 +34,7 @@ Deno.test("a replica is behind if its lag does not shrink or stays large, but no
   assertEquals(await secondsUntilBehind((check) => check % 10 === 0 ? 0 : 3), undefined);
 });
 
-Deno.test("the disk's alarm takes three unanswered writes, and ignores a full bucket", async () => {
+Deno.test("the disk alarm needs three unanswered writes, and ignores a full bucket", async () => {
   const clock = new FakeClock();
   let failure: Error | undefined = storeError("task-history", "maximum bytes exceeded");
   const bucket: Pick<KvBucket, "get" | "put"> = {
@@ -59,7 +59,7 @@ Deno.test("a server that answers nothing raises no alarm about its disk", async 
   for (let tries = 0; tries < 5; tries++) await assertRejects(() => clock.advance(60_000).then(check));
 });
 
-Deno.test("after NATS was lost, a deployment counts as lost until it is applied, whatever else is", async () => {
+Deno.test("after NATS is lost, a deployment counts as lost until it is itself reapplied", async () => {
   const { store } = await MemoryFleet.open();
   const deployments = new DeploymentCache();
   const state = { current: true, deployments, fleet: new FleetCache() } as OperatorState;

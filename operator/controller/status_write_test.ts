@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { WriteThrottle } from "./status_write.ts";
 
-Deno.test("an object may be written once per interval, each by its own time", async () => {
+Deno.test("each object may be written once per interval, on its own timer", async () => {
   const clock = new FakeClock();
   const throttle = new WriteThrottle(1_000, clock);
   assertEquals(throttle.waitMs("a"), 0);
@@ -16,7 +16,7 @@ Deno.test("an object may be written once per interval, each by its own time", as
   assertEquals([throttle.waitMs("a"), throttle.waitMs("b")], [0, 400]);
 });
 
-Deno.test("what may be written again is forgotten", async () => {
+Deno.test("an object is forgotten once it may be written again", async () => {
   const clock = new FakeClock();
   const throttle = new WriteThrottle(1_000, clock);
   for (let index = 0; index < 100; index++) throttle.mark(`k${index}`);

@@ -24,7 +24,7 @@ function conditions(status: FleetDeploymentStatus): string[] {
   );
 }
 
-Deno.test("all targets ready", () => {
+Deno.test("the status is ready when all targets are ready", () => {
   const status = nextDeploymentStatus(undefined, facts());
   assertEquals(fleetDeploymentStatus(status, "status"), status);
   assertEquals([status.targets, status.ready, status.failed, status.pending, status.observedGeneration], [
@@ -42,7 +42,7 @@ Deno.test("all targets ready", () => {
   ]);
 });
 
-Deno.test("some pending, some failed", () => {
+Deno.test("the status counts pending and failed targets", () => {
   const latestError = { deviceId: "d1", error: "x".repeat(DETAIL_MAX_CHARS), atMs: 0 };
   const status = nextDeploymentStatus(
     undefined,
@@ -60,7 +60,7 @@ Deno.test("some pending, some failed", () => {
   ]);
 });
 
-Deno.test("while devices are being assigned, nothing is ready", () => {
+Deno.test("the status is not ready while devices are being assigned", () => {
   const placing = nextDeploymentStatus(undefined, facts({ placing: true }));
   assertEquals(conditions(placing).slice(1, 3), [
     "Ready False Placing: 4 of 4 targets are ready, and placement is still in progress",
@@ -70,7 +70,7 @@ Deno.test("while devices are being assigned, nothing is ready", () => {
   assertEquals(conditions(nowhere)[1], "Ready False NoTargets: it is placed on no device");
 });
 
-Deno.test("a selector that is not understood is reported, and a condition keeps its time", () => {
+Deno.test("an unsupported selector is reported, and a condition keeps its time", () => {
   const spec = { ...deployment({ name: "web" }).spec, targetSelector: { matchExpressions: {} } };
   const first = nextDeploymentStatus(undefined, facts({ spec }));
   assertEquals(

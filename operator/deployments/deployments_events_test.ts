@@ -76,7 +76,7 @@ Deno.test("a deployment enqueues the devices in its groups and those that have i
   assertEquals(world.enqueued(), ["deployment web later"]);
 });
 
-Deno.test("a deletion that was seen enqueues the holders, one that was not leaves them alone", () => {
+Deno.test("an observed deletion enqueues the deployment's devices, and an unobserved one does not", () => {
   const world = new World();
   world.put();
   world.entry("d1");
@@ -101,7 +101,7 @@ Deno.test("a deletion that was seen enqueues the holders, one that was not leave
   assertEquals(next.cache.isDeleted("web"), false);
 });
 
-Deno.test("a watch of the deployments that begins again drops what does not come, without taking it for deleted", () => {
+Deno.test("a restarted watch drops missing deployments without treating them as deleted", () => {
   const world = new World();
   world.put();
   world.entry("d1");
@@ -116,7 +116,7 @@ Deno.test("a watch of the deployments that begins again drops what does not come
   assertEquals(world.cache.named("web")?.uid, UID);
 });
 
-Deno.test("what was written by this operator comes back by the watch and is no news", () => {
+Deno.test("the operator ignores its own writes when the watch echoes them", () => {
   const world = new World();
   world.put();
   world.enqueued();
@@ -156,7 +156,7 @@ Deno.test("a bucket that comes back without documents enqueues every device", ()
   assertEquals([world.cache.reports("d1").size, world.cache.reports("d2").size], [0, 1]);
 });
 
-Deno.test("reports move the figures once, and those of nobody's deployment move none", () => {
+Deno.test("reports change the counts once, and those of unknown deployments not at all", () => {
   const world = new World();
   world.put();
   world.entry("d1");
@@ -178,7 +178,7 @@ Deno.test("reports move the figures once, and those of nobody's deployment move 
 });
 
 for (const count of [DESIRED_ENTRIES_MAX - 1, DESIRED_ENTRIES_MAX, DESIRED_ENTRIES_MAX + 1]) {
-  Deno.test(`of ${count} reports without an entry a device may fill the memory with ${DESIRED_ENTRIES_MAX}`, () => {
+  Deno.test(`of ${count} reports without an entry, at most ${DESIRED_ENTRIES_MAX} per device are kept`, () => {
     const world = new World();
     const uid = (index: number) => `5d0c2b0e-6c2e-4a39-8f51-${String(index).padStart(12, "0")}`;
     for (let index = 0; index < count; index++) world.report("d1", uid(index));

@@ -32,7 +32,7 @@ function world(overrides: Partial<OperatorContext> = {}) {
   return { clock, cache, written, reconciler, assign };
 }
 
-Deno.test("several changes within the interval are one write", async () => {
+Deno.test("several changes within the interval are coalesced into one write", async () => {
   const { clock, reconciler, assign, cache, written } = world();
   cache.putDeployment(deployment({ name: "web" }));
   assertEquals(await reconciler.reconcile("web"), null);
@@ -47,7 +47,7 @@ Deno.test("several changes within the interval are one write", async () => {
   assertEquals(written, ["NoTargets 0", "NotAllReady 2"]);
 });
 
-Deno.test("a new spec counts while its devices are assigned; a start of the operator waits until they were reconciled", async () => {
+Deno.test("a new spec is counted during assignment, but a starting operator waits for its reconciles", async () => {
   const { clock, reconciler, assign, cache, written } = world();
   cache.putDeployment(deployment({ name: "web" }));
   cache.placing.add("web");
@@ -69,7 +69,7 @@ Deno.test("a new spec counts while its devices are assigned; a start of the oper
   assertEquals(written.at(-1), "NotAllReady 3");
 });
 
-Deno.test("a deployment that is gone is not written", async () => {
+Deno.test("a deleted deployment gets no status write", async () => {
   const { reconciler, cache, written } = world();
   cache.putDeployment(deployment({ name: "web" }));
   cache.dropDeployment("web", true);

@@ -164,7 +164,7 @@ Deno.test("a deployment that was deleted unseen is not written, and one that cam
   assertEquals(await world.desired("d1"), ["#1", "db 3"]);
 });
 
-Deno.test("a write that another operator has made first is reconciled again", async () => {
+Deno.test("losing a write race to another operator triggers another reconcile", async () => {
   const world = await World.open();
   await world.device("d1");
   await world.deployment("web");
@@ -175,7 +175,7 @@ Deno.test("a write that another operator has made first is reconciled again", as
   assertEquals((await bucket.get("d1._generation"))?.value.length, 2);
 });
 
-Deno.test("groups that cannot be known remove nothing", async () => {
+Deno.test("nothing is removed while a device's groups are unknown", async () => {
   const world = await World.open();
   await world.device("d1");
   await world.deployment("web");
@@ -187,7 +187,7 @@ Deno.test("groups that cannot be known remove nothing", async () => {
   assertEquals(await world.desired("d1"), ["#1", "web 1"]);
 });
 
-Deno.test("a device that has lost its groups at their source gets nothing new, whatever the watch has reported", async () => {
+Deno.test("a device whose groups were revoked at the source gets nothing new, even if the watch lags", async () => {
   const world = await World.open();
   await world.device("d1");
   await world.deployment("web");
@@ -197,7 +197,7 @@ Deno.test("a device that has lost its groups at their source gets nothing new, w
   assertEquals(await world.desired("d1"), []);
 });
 
-Deno.test("a device without a resource keeps what it has, unless it was seen to be deleted and does not live", async () => {
+Deno.test("a device without a resource keeps its entries, unless it was seen deleted and is offline", async () => {
   const world = await World.open();
   await world.device("d1");
   await world.deployment("web");
@@ -227,7 +227,7 @@ Deno.test("a device without a resource keeps what it has, unless it was seen to 
   assertEquals(await reports.get(deploymentStatusKey("d1", uid)), null);
 });
 
-Deno.test("a device gets its first generation only while nothing suggests a loss of everything", async () => {
+Deno.test("a device gets its first generation only while nothing suggests total data loss", async () => {
   const world = await World.open();
   await world.device("d1", []);
   const report = (uid: string, name: string) =>

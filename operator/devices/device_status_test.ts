@@ -45,7 +45,7 @@ function facts(changes: Partial<DeviceStatusFacts> = {}): DeviceStatusFacts {
   };
 }
 
-Deno.test("a status says who the device is, whether it lives, and what it does", () => {
+Deno.test("a status reports the device's identity, liveness and activity", () => {
   const status = nextDeviceStatus(undefined, facts());
   assertEquals(status, {
     agentVersion: "1.0.0",
@@ -74,13 +74,13 @@ Deno.test("a status says who the device is, whether it lives, and what it does",
   assertEquals(decodeBytes(deviceStatus, new TextEncoder().encode(JSON.stringify(status)), 10_000), status);
 });
 
-Deno.test("the same facts at another time make the same status", () => {
+Deno.test("the same facts give the same status at a later time", () => {
   const conditions = [{ type: "Conflict", status: "True", reason: "PriorityTie", message: "a and b" } as const];
   const first = nextDeviceStatus(undefined, facts({ conditions }));
   assertEquals(nextDeviceStatus(first, facts({ conditions, nowMs: NOW + 60_000 })), first);
 });
 
-Deno.test("a status that was only published again changes nothing", () => {
+Deno.test("a republished status changes nothing", () => {
   const first = nextDeviceStatus(undefined, facts());
   const again = { ...UPGRADE, receivedAtMs: NOW + 5_000 };
   assertEquals(nextDeviceStatus(first, facts({ upgrade: again })), first);
@@ -94,7 +94,7 @@ Deno.test("a device clock that runs ahead does not put the start after its recei
   assertEquals(status.upgrade?.startedAt, status.upgrade?.updatedAt);
 });
 
-Deno.test("an upgrade keeps the name of its release when another one decides", () => {
+Deno.test("an upgrade keeps the name of its release when another one takes over", () => {
   const first = nextDeviceStatus(undefined, facts());
   const desired = { reason: "Pending", releaseName: "next", releaseIdentity: digest("2") } as const;
   assertEquals(nextDeviceStatus(first, facts({ desired })).upgrade?.releaseName, "stable");
@@ -102,7 +102,7 @@ Deno.test("an upgrade keeps the name of its release when another one decides", (
   assertEquals(nextDeviceStatus(first, facts({ desired, upgrade: newer })).upgrade?.releaseName, undefined);
 });
 
-Deno.test("what cannot be read or planned now stays as it was", () => {
+Deno.test("fields that cannot be read or planned keep their previous values", () => {
   const first = nextDeviceStatus(undefined, facts());
   const unknown = facts({ info: null, upgrade: null, desired: null });
   assertEquals(nextDeviceStatus(first, unknown), first);
@@ -111,7 +111,7 @@ Deno.test("what cannot be read or planned now stays as it was", () => {
   assertEquals(empty.desiredReason, undefined);
 });
 
-Deno.test("a start that waits shows its step and what blocks it; after READY a heartbeat says what blocks", () => {
+Deno.test("a waiting start shows its step and blocker; after READY, blockers come from the heartbeat", () => {
   const { info } = facts();
   if (info === null) throw new Error("the sample has a device info");
   const starting = nextDeviceStatus(undefined, facts({ info: { ...info, step: "updater", blocked: "no socket" } }));
@@ -145,7 +145,7 @@ Deno.test("a condition keeps its time while its status stays, whatever its messa
   assertEquals(nextDeviceStatus(third, facts()).conditions, undefined);
 });
 
-Deno.test("an agent that starts takes nothing back of what its updater can do; one that cannot reach it does", () => {
+Deno.test("a starting agent keeps its updater's capabilities; one that cannot reach it drops them", () => {
   const before = nextDeviceStatus(undefined, facts());
   const { updater: _, ...silent } = INFO;
   const capabilitiesAt = (changes: Partial<NonNullable<DeviceStatusFacts["info"]>>) =>

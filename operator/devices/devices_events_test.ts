@@ -79,7 +79,7 @@ Deno.test("one event enqueues one key, however many devices there are", () => {
   assertEquals(world.enqueued(), ["device d7", "device d8", "device d9 later"]);
 });
 
-Deno.test("a status that somebody wrote is answered later, a spec or labels at once, a known version never", () => {
+Deno.test("a status write is reconciled later, spec or labels at once, and a known version never", () => {
   const world = new World();
   world.device("d1", { version: "a" });
   assertEquals(world.enqueued(), ["device d1"]);
@@ -108,7 +108,7 @@ Deno.test("a status that somebody wrote is answered later, a spec or labels at o
   assertEquals(world.enqueued(), ["release r later"]);
 });
 
-Deno.test("figures of a release follow the statuses of its devices", () => {
+Deno.test("a release's counts follow the statuses of its devices", () => {
   const world = new World();
   const status = sampleDeviceStatus({ desiredRelease: "r", desiredReason: "UpToDate" });
   world.device("d1", { status });
@@ -144,7 +144,7 @@ Deno.test("a heartbeat enqueues its device only when it says something new", () 
   assertEquals(world.enqueued(), ["device d1"]);
 });
 
-Deno.test("an entry that comes again enqueues nothing; a bucket that was recreated reports what is gone", () => {
+Deno.test("a repeated entry enqueues nothing, and a recreated bucket reports missing keys", () => {
   const world = new World();
   for (const id of ["d1", "d2"]) world.entry(BUCKETS.deviceInfo, id, {}, { revision: id === "d1" ? 1 : 2 });
   world.bucketEvent(BUCKETS.deviceInfo, { kind: "current" });
@@ -157,7 +157,7 @@ Deno.test("an entry that comes again enqueues nothing; a bucket that was recreat
   assertEquals([world.cache.device("d2"), world.cache.size], [undefined, 1]);
 });
 
-Deno.test("a store that was watched again reports what is gone", () => {
+Deno.test("a restarted store watch reports missing resources", () => {
   const world = new World();
   world.device("d1");
   world.device("d2");
@@ -188,13 +188,13 @@ Deno.test("an unreadable release enqueues its devices, and those that it held wh
   assertEquals([world.enqueued(), [...world.cache.unreadableReleases]], [["release r", "device d2"], []]);
 });
 
-Deno.test("keys that are no device ids are counted and lead to nothing", () => {
+Deno.test("keys that are not device IDs are counted and otherwise ignored", () => {
   const world = new World();
   for (const key of ["a.b", "UPPER", "x".repeat(64)]) world.entry(BUCKETS.deviceInfo, key, {});
   assertEquals([world.enqueued(), world.cache.size, world.context.malformed.count], [[], 0, 3]);
 });
 
-Deno.test("what was deleted is forgotten, and takes no memory", () => {
+Deno.test("deleted resources are dropped from memory", () => {
   const world = new World();
   world.device("d1");
   world.entry(BUCKETS.deviceInfo, "d1", {});

@@ -137,7 +137,7 @@ class World {
   }
 }
 
-Deno.test("a device info makes the resource, once", async () => {
+Deno.test("a device info creates the resource once", async () => {
   const world = await World.open();
   await new ScriptedDevice(world.bus, "d1").publishInfo();
   await world.see("d1");
@@ -169,7 +169,7 @@ Deno.test("a failed identity is stored before the attempt that overwrites the st
   assertEquals((await world.store.get("Device", "d1"))?.status?.failedIdentities.length, 1);
 });
 
-Deno.test("an attempt waits as long as the status that must come first does", async () => {
+Deno.test("an attempt waits for the status write that must precede it", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   await world.attempted("d1", "failed");
@@ -188,7 +188,7 @@ Deno.test("an attempt waits as long as the status that must come first does", as
   assertEquals([world.order, await world.intentVersion("d1")], [["status", "status", "attempt"], "1.2.0"]);
 });
 
-Deno.test("what is in the buckets decides, not a watch that lags behind", async () => {
+Deno.test("the buckets take precedence over a lagging watch", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   const device = await world.device("d1");
@@ -201,7 +201,7 @@ Deno.test("what is in the buckets decides, not a watch that lags behind", async 
   assertEquals(await world.intentVersion("d1"), null);
 });
 
-Deno.test("what was revoked starts nothing, whatever the watch has reported", async () => {
+Deno.test("a revoked device gets no attempt, even if the watch lags", async () => {
   for (const what of ["release", "groups in the resource", "groups elsewhere", "device"]) {
     const world = await World.open();
     await world.release(RELEASE);
@@ -281,7 +281,7 @@ Deno.test("a device whose resource cannot be read is left alone", async () => {
   assertEquals([await world.reconciler.reconcile("d2"), world.order], [null, []]);
 });
 
-Deno.test("a write whose outcome is unknown is an error, and the next reconcile finds out", async () => {
+Deno.test("a write with an unknown outcome is an error, which the next reconcile resolves", async () => {
   for (const outcome of ["applied", "not-applied"] as const) {
     const world = await World.open();
     await world.release(RELEASE);
@@ -295,7 +295,7 @@ Deno.test("a write whose outcome is unknown is an error, and the next reconcile 
   }
 });
 
-Deno.test("an attempt that the device has not taken is withdrawn when no release decides any more", async () => {
+Deno.test("an unaccepted attempt is withdrawn when no release applies any more", async () => {
   const world = await World.open();
   await world.release(RELEASE);
   await world.device("d1");

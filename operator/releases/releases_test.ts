@@ -24,7 +24,7 @@ function conditionsOf(...args: Parameters<typeof facts>): string[] {
   return (conditions ?? []).map(({ type, status, reason, message }) => `${type}=${status} ${reason}: ${message}`);
 }
 
-Deno.test("a release that is done", () => {
+Deno.test("the status reports a finished release", () => {
   assertEquals(conditionsOf({ current: 10 }), [
     "Accepted=True Accepted: the spec is understood",
     "Ready=True AllCurrent: 10 of 10 targets run 1.1.0",
@@ -35,7 +35,7 @@ Deno.test("a release that is done", () => {
   ]);
 });
 
-Deno.test("a release on its way, with trouble", () => {
+Deno.test("the status reports a release in progress with problems", () => {
   const some = {
     current: 3,
     upgrading: 1,
@@ -53,7 +53,7 @@ Deno.test("a release on its way, with trouble", () => {
   ]);
 });
 
-Deno.test("a release without targets, paused, waiting, or tied", () => {
+Deno.test("the status reports a release that is empty, paused, waiting or tied", () => {
   assertEquals(conditionsOf({})[1], "Ready=False NoTargets: the release decides for no device");
   const { spec } = release({ name: "r", paused: true });
   assertEquals(conditionsOf({ pending: 2 }, { spec })[2], "Progressing=False Paused: 0 upgrading, 2 waiting");
@@ -64,7 +64,7 @@ Deno.test("a release without targets, paused, waiting, or tied", () => {
   );
 });
 
-Deno.test("a selector that is not understood is said", () => {
+Deno.test("the status reports an unsupported selector", () => {
   const { spec } = release({ name: "r", targetSelector: { matchExpressions: [] } });
   assertEquals(conditionsOf({}, { spec })[0]?.startsWith("Accepted=False MatchExpressionsUnsupported"), true);
 });
@@ -78,7 +78,7 @@ for (const length of [DETAIL_MAX_CHARS - 5, DETAIL_MAX_CHARS - 4, DETAIL_MAX_CHA
   });
 }
 
-Deno.test("the same facts at another time make the same status", () => {
+Deno.test("the same facts give the same status at a later time", () => {
   const first = nextReleaseStatus(undefined, facts({ current: 1 }));
   assertEquals(nextReleaseStatus(first, facts({ current: 1 }, { nowMs: NOW + 9 })), first);
 });

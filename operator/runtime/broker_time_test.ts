@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { BrokerTime } from "./connection_keeper.ts";
 
-Deno.test("the broker's time runs on by the monotonic clock, whatever the own wall clock does", async () => {
+Deno.test("the broker's time advances by the monotonic clock, not the local wall clock", async () => {
   const clock = new FakeClock(1_000_000);
   let skewMs: number | null = null;
   const time = new BrokerTime({ clockSkewMs: () => Promise.resolve(skewMs) }, clock);
@@ -16,7 +16,7 @@ Deno.test("the broker's time runs on by the monotonic clock, whatever the own wa
   assertEquals([await time.measure(), time.nowMs()], [false, 601_000]);
 });
 
-Deno.test("the watch is without a gap from its beginning to its interruption", async () => {
+Deno.test("a watch counts as continuous from its start until it is interrupted", async () => {
   const clock = new FakeClock(1_000);
   const time = new BrokerTime({ clockSkewMs: () => Promise.resolve(0) }, clock);
   assertEquals(time.watchedSinceMs, null);

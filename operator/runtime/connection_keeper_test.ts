@@ -79,7 +79,7 @@ Deno.test("a cluster without a leader is an outage, although the connection stay
     assertEquals([told.slice(-2), time.watchedSinceMs !== null], [["ensure", "ready"], true]);
   }));
 
-Deno.test("a login that others can read is in the log at each connection", () =>
+Deno.test("an unencrypted login is logged on each connection", () =>
   withKeeper(async ({ bus, lines }) => {
     const warnings = () => lines.filter((line) => line.includes(CLEAR_LOGIN)).length;
     assertEquals(warnings(), 0);
@@ -90,7 +90,7 @@ Deno.test("a login that others can read is in the log at each connection", () =>
     assertEquals(warnings(), 1);
   }));
 
-Deno.test("buckets that cannot be made are tried again, and nothing is reconciled until they are", () =>
+Deno.test("bucket creation is retried, and nothing is reconciled until it succeeds", () =>
   withKeeper(async (world) => {
     const { bus, clock, told } = world;
     bus.disconnect();
@@ -104,7 +104,7 @@ Deno.test("buckets that cannot be made are tried again, and nothing is reconcile
     assertEquals(told, ["ensure", "ensure", "ready"]);
   }));
 
-Deno.test("a broker that does not report its time is worked with all the same", () =>
+Deno.test("the operator works with a broker that does not report its time", () =>
   withKeeper(async ({ bus, clock, told }) => {
     bus.disconnect();
     told.length = 0;

@@ -7,7 +7,7 @@ function drain(queue: DelayQueue<string>, nowMs: number): string[] {
   return keys;
 }
 
-Deno.test("keys come when they are due, in order of time", () => {
+Deno.test("keys are delivered when due, in time order", () => {
   const queue = new DelayQueue<string>();
   queue.add("c", 30);
   queue.add("a", 10);
@@ -20,7 +20,7 @@ Deno.test("keys come when they are due, in order of time", () => {
   assertEquals([queue.size, queue.nextDueMs], [0, undefined]);
 });
 
-Deno.test("a key is due once, at the earlier time", () => {
+Deno.test("a key added twice is due once, at the earlier time", () => {
   const queue = new DelayQueue<string>();
   queue.add("a", 10);
   queue.add("a", 20);
@@ -33,7 +33,7 @@ Deno.test("a key is due once, at the earlier time", () => {
   assertEquals(drain(queue, 50), ["a"]);
 });
 
-Deno.test("any order of calls gives what a plain list gives", () => {
+Deno.test("the queue matches a plain list for any sequence of calls", () => {
   const seed = crypto.getRandomValues(new Uint32Array(1))[0] ?? 1;
   let state = seed;
   const random = (below: number) => {

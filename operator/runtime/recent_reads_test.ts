@@ -3,7 +3,7 @@ import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { DEPLOYMENT_REREAD_MS } from "../deployments/desired_state_reconciler.ts";
 import { RecentReads } from "./recent_reads.ts";
 
-Deno.test("one reading serves all who ask within its time, and no longer", async () => {
+Deno.test("one read serves all callers until it expires", async () => {
   const clock = new FakeClock();
   let reads = 0;
   const recent = new RecentReads((key) => Promise.resolve(`${key} ${++reads}`), DEPLOYMENT_REREAD_MS, clock);

@@ -64,7 +64,7 @@ Deno.test("a key that is added while it is handled is handled once more, and nev
   });
 });
 
-Deno.test("at most the given number of handlers run", async () => {
+Deno.test("concurrency never exceeds the configured limit", async () => {
   let atOnce = 0;
   let most = 0;
   const handle = async () => {
@@ -80,7 +80,7 @@ Deno.test("at most the given number of handlers run", async () => {
   });
 });
 
-Deno.test("a failed key is tried again after a growing pause, and its failures are forgotten", async () => {
+Deno.test("a failed key is retried with backoff, and its failures are then forgotten", async () => {
   const atMs: number[] = [];
   const failures: number[] = [];
   let fails = 3;
@@ -103,7 +103,7 @@ Deno.test("a failed key is tried again after a growing pause, and its failures a
   });
 });
 
-Deno.test("an event does not wait for the pause after a failure", async () => {
+Deno.test("an event bypasses the backoff after a failure", async () => {
   let handled = 0;
   const handle = () => ++handled === 1 ? Promise.reject(new Error("away")) : Promise.resolve(null);
   await withQueue({ handle }, async (queue, clock) => {
@@ -117,7 +117,7 @@ Deno.test("an event does not wait for the pause after a failure", async () => {
   });
 });
 
-Deno.test("a handler says when to requeue; an event in between replaces that", async () => {
+Deno.test("a handler sets the requeue delay, and an earlier event overrides it", async () => {
   const atMs: number[] = [];
   const clockOf: { clock?: FakeClock } = {};
   const handle = () => {
@@ -136,7 +136,7 @@ Deno.test("a handler says when to requeue; an event in between replaces that", a
   });
 });
 
-Deno.test("a key that is due after another wakes nobody, and has its turn in time", async () => {
+Deno.test("a key that is due after another causes no wake-up, and still runs on time", async () => {
   const handled: string[] = [];
   const clock = new FakeClock();
   let sleeps = 0;
@@ -165,7 +165,7 @@ Deno.test("a key that is due after another wakes nobody, and has its turn in tim
   });
 });
 
-Deno.test("while it is paused keys wait", async () => {
+Deno.test("keys wait while the queue is paused", async () => {
   const handled: string[] = [];
   const handle = (key: string) => {
     handled.push(key);
@@ -183,7 +183,7 @@ Deno.test("while it is paused keys wait", async () => {
   });
 });
 
-Deno.test("an end waits for the handlers that run and starts no other", async () => {
+Deno.test("stopping waits for running handlers and starts no others", async () => {
   const handled: string[] = [];
   const gate = Promise.withResolvers<void>();
   const ending = new AbortController();
@@ -209,7 +209,7 @@ Deno.test("an end waits for the handlers that run and starts no other", async ()
   assertEquals(handled, ["a"]);
 });
 
-Deno.test("handlers that never wait let messages in", async () => {
+Deno.test("handlers that never wait do not starve incoming messages", async () => {
   let handled = 0;
   const handle = () => {
     const startMs = performance.now();

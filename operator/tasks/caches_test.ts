@@ -82,7 +82,7 @@ function entry(key: string, revision: number) {
   return { key, revision, deleted: false, receivedAtMs: revision, value: new Uint8Array() };
 }
 
-Deno.test("IntentCache: intents come and go, by run", () => {
+Deno.test("IntentCache tracks added and removed intents by run", () => {
   const { cache, reported, handlers } = intentCache();
   handlers.onPut(entry(`d1.${RUN_ID}`, 1));
   handlers.onPut(entry(`d2.${OTHER}`, 2));
@@ -91,14 +91,14 @@ Deno.test("IntentCache: intents come and go, by run", () => {
   assertEquals([cache.of(RUN_ID).size, [...cache.runIds], reported], [0, [OTHER], ["d1 run", "d2 other"]]);
 });
 
-Deno.test("IntentCache: an event that is reported late brings no older one back", () => {
+Deno.test("IntentCache does not revert to an older intent on a late event", () => {
   const { cache, handlers } = intentCache();
   cache.put(systemUpgrade, { runId: RUN_ID, deviceId: "d1" }, { revision: 9, receivedAtMs: 9 });
   handlers.onPut(entry(`d1.${RUN_ID}`, 5));
   assertEquals(cache.of(RUN_ID).get("d1")?.revision, 9);
 });
 
-Deno.test("IntentCache: an intent missing from a new listing is dropped, unless it is another workload's", async () => {
+Deno.test("IntentCache drops an intent missing from a new listing, unless it is another workload's", async () => {
   const { cache, handlers } = intentCache();
   handlers.onPut(entry(`d1.${RUN_ID}`, 1));
   handlers.onPut(entry(`d2.${RUN_ID}`, 2));
@@ -116,13 +116,13 @@ Deno.test("IntentCache: an intent missing from a new listing is dropped, unless 
   assertEquals([sizeWhileListing, [...cache.of(RUN_ID).keys()], cache.of(OTHER).size], [2, ["d2"], 1]);
 });
 
-Deno.test("IntentCache: keys that nobody should have written are left out", () => {
+Deno.test("IntentCache ignores invalid keys", () => {
   const { cache, handlers } = intentCache();
   for (const key of ["d1", `D1.${RUN_ID}`, "d1.run", `d1.${RUN_ID}.x`]) handlers.onPut(entry(key, 1));
   assertEquals([...cache.runIds], []);
 });
 
-Deno.test("IntentCache: intents that the bucket has dropped for their age are forgotten", () => {
+Deno.test("IntentCache forgets intents that have expired from the bucket", () => {
   const { cache, handlers } = intentCache();
   handlers.onPut(entry(`d1.${RUN_ID}`, 1_000));
   const ageMs = SYSTEM_INTENT_MAX_AGE_S * 1_000;

@@ -29,7 +29,7 @@ class CustomError extends Error {
   readonly code = "E_CUSTOM";
 }
 
-Deno.test("assert() and assertFalse()", () => {
+Deno.test("assert() and assertFalse() check truthiness", () => {
   t.assert(1);
   t.assertFalse("");
   failsWith(() => t.assert(0, "zero"), "zero");
@@ -69,7 +69,7 @@ Deno.test("assertExists() and assertInstanceOf() narrow", () => {
   failsWith(() => t.assertInstanceOf(new Error("x"), CustomError), "CustomError");
 });
 
-Deno.test("assertMatch(), assertStringIncludes() and assertArrayIncludes()", () => {
+Deno.test("assertMatch(), assertStringIncludes() and assertArrayIncludes() check content", () => {
   t.assertMatch("abc", /b/);
   t.assertNotMatch("abc", /d/);
   t.assertStringIncludes("abc", "bc");
@@ -90,7 +90,7 @@ Deno.test("assertObjectMatch() ignores members that are not asked for, at any de
   failsWith(() => t.assertObjectMatch(actual, { z: undefined }), "not equal");
 });
 
-Deno.test("the comparisons of size fail at their limit", () => {
+Deno.test("the ordering assertions fail at their boundary", () => {
   t.assertGreater(2, 1);
   t.assertGreaterOrEqual(1, 1);
   t.assertLess(1, 2);
@@ -105,7 +105,7 @@ Deno.test("the comparisons of size fail at their limit", () => {
   failsWith(() => t.assertAlmostEquals(1, 1.6, 0.5), "not within");
 });
 
-Deno.test("assertThrows() gives the error and checks class and message", () => {
+Deno.test("assertThrows() returns the error and checks class and message", () => {
   const error = t.assertThrows(() => fail("some text"), CustomError, "some");
   t.assertStrictEquals(error.code, "E_CUSTOM");
   t.assertStrictEquals(t.assertThrows(() => throwing("not an error")), "not an error");
@@ -115,7 +115,7 @@ Deno.test("assertThrows() gives the error and checks class and message", () => {
   failsWith(() => t.assertThrows(() => throwing("text"), Error), "Not an Error");
 });
 
-Deno.test("assertRejects() gives the error and checks class and message", async () => {
+Deno.test("assertRejects() returns the error and checks class and message", async () => {
   const error = await t.assertRejects(() => Promise.reject(new CustomError("some text")), CustomError, "some");
   t.assertStrictEquals(error.code, "E_CUSTOM");
   t.assertStrictEquals(await t.assertRejects(() => Promise.reject("text")), "text");

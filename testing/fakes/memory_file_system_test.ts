@@ -43,20 +43,20 @@ async function seen<T>(fs: MemoryFileSystem, look: (disk: MemoryFileSystem) => P
   return found;
 }
 
-Deno.test("what is synced survives, and there is one state only", async () => {
+Deno.test("synced data survives, and gives exactly one crash state", async () => {
   const fs = await diskWithOld();
   const states = fs.crashStates();
   assertEquals([states.count, states.exhaustive], [1, true]);
   for (const disk of states) assertEquals(await get(disk, "/f"), "old");
 });
 
-Deno.test("a new file without the sync of its directory may be missing, also when it is synced itself", async () => {
+Deno.test("a new file may be lost if its directory is not synced, even if the file is", async () => {
   const fs = new MemoryFileSystem();
   await write(fs, "/f", "new", true);
   assertEquals(await seen(fs, (disk) => get(disk, "/f")), new Set(["null", '"new"']));
 });
 
-Deno.test("a named file without its own sync may be empty, cut, zeroed or mixed", async () => {
+Deno.test("an unsynced file may be empty, truncated, zeroed or mixed", async () => {
   const fs = new MemoryFileSystem();
   await write(fs, "/f", "abcd", false);
   await fs.syncDirectory("/");
@@ -64,7 +64,7 @@ Deno.test("a named file without its own sync may be empty, cut, zeroed or mixed"
   assertEquals(await seen(fs, (disk) => get(disk, "/f")), new Set(expected));
 });
 
-Deno.test("a file that was written over in place may be a mixture of old and new", async () => {
+Deno.test("a file that was overwritten in place may be a mixture of old and new", async () => {
   const fs = await diskWithOld();
   const file = await fs.openExisting("/f");
   await file?.write(bytes("NEW"));
@@ -74,7 +74,7 @@ Deno.test("a file that was written over in place may be a mixture of old and new
   await file?.close();
 });
 
-Deno.test("a renamed file without its sync may be torn under its new name", async () => {
+Deno.test("an unsynced renamed file may be torn under its new name", async () => {
   const fs = await diskWithOld();
   await write(fs, "/t", "new", false);
   await fs.rename("/t", "/f");
@@ -83,7 +83,7 @@ Deno.test("a renamed file without its sync may be torn under its new name", asyn
   assert(found.has('""') && found.has(JSON.stringify("\0\0\0")) && !found.has('"old"'), [...found].join());
 });
 
-Deno.test("a renamed file without the sync of its directory may keep its old name, both, or none", async () => {
+Deno.test("a renamed file may keep its old name, both or neither if its directory is not synced", async () => {
   const fs = await diskWithOld();
   await write(fs, "/t", "new", true);
   await fs.syncDirectory("/");
@@ -97,7 +97,7 @@ Deno.test("a renamed file without the sync of its directory may keep its old nam
   );
 });
 
-Deno.test("two names of one file that a crash left are one file, and renaming one over the other does nothing", async () => {
+Deno.test("two names left by a crash share one file, so renaming one over the other does nothing", async () => {
   const fs = new MemoryFileSystem();
   await write(fs, "/a", "one", true);
   await fs.syncDirectory("/");
@@ -114,7 +114,7 @@ Deno.test("two names of one file that a crash left are one file, and renaming on
   assertEquals(checked, 1);
 });
 
-Deno.test("each change of a name may be there without the others", async () => {
+Deno.test("each directory entry change may survive independently", async () => {
   const fs = await diskWithOld();
   await fs.remove("/f");
   await fs.symlink("one", "/l");
@@ -125,7 +125,7 @@ Deno.test("each change of a name may be there without the others", async () => {
   assertEquals(found, new Set(expected));
 });
 
-Deno.test("a directory whose name is not durable may be gone with all that was synced below it", async () => {
+Deno.test("a directory whose entry is not durable may vanish with its synced contents", async () => {
   const fs = new MemoryFileSystem();
   await fs.makeDirectory("/a/b", 0o755);
   await write(fs, "/a/b/f", "x", true);
@@ -136,7 +136,7 @@ Deno.test("a directory whose name is not durable may be gone with all that was s
   assertEquals(await seen(fs, (disk) => get(disk, "/a/b/f")), new Set(['"x"']));
 });
 
-Deno.test("crash states do not change with the disk they come from, nor it with them", async () => {
+Deno.test("crash states and their source disk are independent", async () => {
   const fs = await diskWithOld();
   const states = fs.crashStates();
   await write(fs, "/f", "later", true);
@@ -147,7 +147,7 @@ Deno.test("crash states do not change with the disk they come from, nor it with 
   assertEquals(await get(fs, "/f"), "later");
 });
 
-Deno.test("a clone keeps what is not durable as not durable", async () => {
+Deno.test("a clone keeps unsynced changes unsynced", async () => {
   const fs = await diskWithOld();
   await write(fs, "/g", "x", false);
   const copy = fs.clone();
@@ -158,7 +158,7 @@ Deno.test("a clone keeps what is not durable as not durable", async () => {
   assertEquals(copy.crashStates().count, 1);
 });
 
-Deno.test("where there are too many states a sample is taken, which its seed repeats", async () => {
+Deno.test("too many states are sampled, reproducibly by seed", async () => {
   const fs = new MemoryFileSystem();
   for (let index = 0; index < 12; index++) await write(fs, `/f${index}`, "x", true);
   const all = fs.crashStates({ limit: 4_096 });
@@ -223,7 +223,7 @@ Deno.test("each operation that changes something is announced and counted", asyn
   ]);
 });
 
-Deno.test("tornContents() goes from the durable content to the newest", () => {
+Deno.test("tornContents() ranges from the durable content to the newest", () => {
   const texts = (durable: string, newest: string) =>
     tornContents(bytes(durable), bytes(newest)).map((content) => new TextDecoder().decode(content));
   assertEquals(texts("same", "same"), ["same"]);
