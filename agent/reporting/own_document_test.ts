@@ -2,9 +2,10 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { integer, object } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import { bytesOf, DEVICE_ID } from "../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { DEVICE_ID } from "../../testing/samples/agent_samples.ts";
 import { OwnDocument } from "./own_document.ts";
 
 const REREAD_MS = 1_000;

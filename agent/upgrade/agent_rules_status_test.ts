@@ -10,15 +10,8 @@ import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { type DurablePhase, UPDATER_ERROR_CODES } from "../../contracts/updater_protocol.ts";
-import {
-  attemptOf,
-  bytesOf,
-  DEVICE_ID,
-  STARTED_AT,
-  statusOf,
-  uuidOf,
-  viewOf,
-} from "../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../testing/bytes.ts";
+import { attemptOf, DEVICE_ID, STARTED_AT, statusOf, uuidOf, viewOf } from "../../testing/samples/agent_samples.ts";
 import { LAST_DRAIN_MAX_BYTES } from "../lifecycle/drain.ts";
 import {
   decideMirror,

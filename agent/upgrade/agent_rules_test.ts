@@ -8,9 +8,9 @@ import {
   INSTALL_RESERVE_BYTES,
 } from "../../contracts/limits.ts";
 import { JOURNAL_CORRUPT, UPDATER_ERROR_CODES, type UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import {
   attemptOf,
-  bytesOf,
   DEVICE_ID,
   STARTED_AT,
   statusOf,

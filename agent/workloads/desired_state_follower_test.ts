@@ -3,9 +3,10 @@ import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { Blockers } from "../reporting/blockers.ts";
 import { DesiredStateFollower } from "./desired_state_follower.ts";
 

@@ -1,7 +1,8 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
-import { bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../testing/bytes.ts";
+import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot, type SnapshotValue } from "./desired_state.ts";
 
 function entry(deploymentId: string, generation = 1): SnapshotValue {

@@ -7,10 +7,11 @@
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { DEVICE_SCHEMA } from "../../contracts/device.ts";
-import { bytesOf, statusOf } from "../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../testing/bytes.ts";
+import { statusOf } from "../../testing/samples/agent_samples.ts";
 import { cpuS, memoryOf, nowS, sum } from "./meters.ts";
-import type { Readings } from "./report.ts";
 import { type FleetRun, registerDevices, releaseToAll, startBroker, startOperator, untilOnline } from "./processes.ts";
+import type { Readings } from "./report.ts";
 import { deviceFacts, deviceIds, FIRST_VERSION } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT, turns } from "./turns.ts";
 

@@ -10,6 +10,7 @@ import { EventTaker } from "../../testing/conformance/store_subject.ts";
 import { EmbeddedStore } from "./embedded.ts";
 import { encodeDocument, resourceKey } from "./resource_document.ts";
 import { getOrSalvage } from "./unreadable.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 
 const UID = "3f1d7a52-1f0e-4c77-9f5e-6d6a4f0c9b11";
 
@@ -41,7 +42,6 @@ const DOCUMENT = {
   spec: { groups: [] },
 };
 
-const encode = (value: unknown) => new TextEncoder().encode(JSON.stringify(value));
 const read = async (bucket: KvBucket, key: string): Promise<Record<string, unknown>> =>
   JSON.parse(new TextDecoder().decode((await bucket.get(key))?.value));
 
@@ -54,7 +54,7 @@ Deno.test("a resource is stored under its kind and name, with its schema version
 
 Deno.test("resourceVersion is the revision of the key", async () => {
   const { bucket, store } = await open();
-  const revision = await bucket.put("device.d1", encode(DOCUMENT));
+  const revision = await bucket.put("device.d1", bytesOf(DOCUMENT));
   assertEquals((await store.get("Device", "d1"))?.metadata.resourceVersion, String(revision));
 });
 
@@ -64,7 +64,7 @@ Deno.test("changeSpec() keeps unknown members that a newer version stored", asyn
   assert(created.ok);
   const stored = await read(bucket, "agentrelease.r");
   const spec = { ...stored.spec as object, waves: [1, 10] };
-  const revision = await bucket.put("agentrelease.r", encode({ ...stored, spec }));
+  const revision = await bucket.put("agentrelease.r", bytesOf({ ...stored, spec }));
   assert((await store.changeSpec("AgentRelease", "r", { paused: true }, String(revision))).ok);
   assertEquals((await read(bucket, "agentrelease.r")).spec, { ...spec, paused: true });
 });
@@ -76,7 +76,7 @@ Deno.test("unknown members from a newer version survive a write to the other par
     metadata: { ...DOCUMENT.metadata, annotations: { note: "kept" } },
     spec: { groups: ["edge"], future: 1 },
   };
-  const revision = await bucket.put("device.d1", encode(newer));
+  const revision = await bucket.put("device.d1", bytesOf(newer));
   const status = { liveness: "Online", livenessSince: "2026-06-01T00:00:00.000Z" } as const;
   const full = { ...status, quarantined: false, failedIdentities: [] };
   const written = await store.replaceStatus("Device", "d1", full, String(revision));
@@ -107,7 +107,7 @@ const MALFORMED: readonly [name: string, document: unknown][] = [
 for (const [name, document] of MALFORMED) {
   Deno.test(`a document with ${name} is not read`, async () => {
     const { bucket, store } = await open();
-    await bucket.put("device.d1", encode(document));
+    await bucket.put("device.d1", bytesOf(document));
     const { code, message } = await assertRejects(() => store.get("Device", "d1"), FleetError);
     assertEquals(code, "E_STORE_MALFORMED");
     assert(message.startsWith("Cannot read device.d1 in the resource store: "), message);
@@ -117,8 +117,8 @@ for (const [name, document] of MALFORMED) {
 
 Deno.test("a key that is not a valid name for its kind is malformed, not fatal", async () => {
   const { bucket, store } = await open();
-  await bucket.put("device.with.dots", encode(DOCUMENT));
-  await bucket.put("device.d1", encode(DOCUMENT));
+  await bucket.put("device.with.dots", bytesOf(DOCUMENT));
+  await bucket.put("device.d1", bytesOf(DOCUMENT));
   assertEquals((await store.list("Device")).length, 1);
   const events = new EventTaker(store, "Device");
   assertEquals(await events.takeUntil("current"), ["malformed with.dots", "put d1 1", "current"]);
@@ -161,11 +161,11 @@ Deno.test("an unreadable spec takes a status and is overwritten, unless its stat
   const input = { name: "d1", labels: {}, spec: { groups: ["edge"] } };
   const newer = await bucket.put(
     "device.d1",
-    encode({ ...DOCUMENT, spec: { groups: 7 }, status: { liveness: "New" } }),
+    bytesOf({ ...DOCUMENT, spec: { groups: 7 }, status: { liveness: "New" } }),
   );
   await assertRejects(() => store.replace("Device", input, String(newer)), FleetError, "spec.groups");
 
-  const revision = await bucket.put("device.d1", encode({ ...DOCUMENT, spec: { groups: 7 } }));
+  const revision = await bucket.put("device.d1", bytesOf({ ...DOCUMENT, spec: { groups: 7 } }));
   const status = sampleDeviceStatus();
   await assertRejects(() => store.replaceStatus("Device", "d1", status, String(revision)), FleetError, "spec.groups");
   const remains = await getOrSalvage(store, "Device", "d1");

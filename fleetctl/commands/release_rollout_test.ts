@@ -1,9 +1,9 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { bytesOf } from "../../testing/samples/agent_samples.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { EXIT } from "../errors.ts";
 

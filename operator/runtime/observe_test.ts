@@ -4,9 +4,9 @@ import { FLEET_SIZE_DEFAULT } from "../../contracts/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE, observing, wasObserved } from "./observe.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 
 const DEVICE = { name: "d1", labels: {}, spec: { groups: [] } };
-const encode = (document: unknown) => new TextEncoder().encode(JSON.stringify(document));
 
 async function world() {
   const broker = new MemoryBroker(() => 0);
@@ -20,11 +20,11 @@ async function world() {
 Deno.test("observe: every bucket can be read, and none can be changed", async () => {
   const { bus, real } = await world();
   for (const { name } of BUCKET_SPECS) {
-    const revision = await (await real.bus.bucket(name)).put("old", encode({}));
+    const revision = await (await real.bus.bucket(name)).put("old", bytesOf({}));
     const bucket = await bus.bucket(name);
-    await bucket.put("old", encode({}));
-    assert(wasObserved(await bucket.create("new", encode({}))));
-    assert(wasObserved(await bucket.update("old", encode({}), revision)));
+    await bucket.put("old", bytesOf({}));
+    assert(wasObserved(await bucket.create("new", bytesOf({}))));
+    assert(wasObserved(await bucket.update("old", bytesOf({}), revision)));
     assert(wasObserved(await bucket.delete("old")));
     assertEquals([(await bucket.get("old"))?.revision, await bucket.get("new")], [revision, null]);
   }
@@ -46,7 +46,7 @@ Deno.test("observe: the store can be read and not changed, and a real conflict i
 Deno.test("observe: a write is printed once, even if its id or timestamps differ on each try", async () => {
   const { bus, lines, store } = await world();
   const intents = await bus.bucket(BUCKETS.upgradeIntent);
-  const attempt = (targetVersion: string) => encode({ schema: 1, attemptId: crypto.randomUUID(), targetVersion });
+  const attempt = (targetVersion: string) => bytesOf({ schema: 1, attemptId: crypto.randomUUID(), targetVersion });
   const status = { liveness: "Online" as const, quarantined: false, failedIdentities: [] };
   const counts = { targets: 0, canaries: 0, released: 0, succeeded: 0, failed: 0, incapable: 0 };
   for (const time of ["first", "second"]) {
@@ -67,7 +67,7 @@ Deno.test("observe: a write is printed once, even if its id or timestamps differ
 
 Deno.test("observe: desired state and plans are summarized, and chunks get no line", async () => {
   const { bus, lines } = await world();
-  const put = async (name: BucketName, key: string, value: object) => (await bus.bucket(name)).put(key, encode(value));
+  const put = async (name: BucketName, key: string, value: object) => (await bus.bucket(name)).put(key, bytesOf(value));
   await put(BUCKETS.desiredState, "d1.uid", { name: "web", generation: 3, podmanV0: {} });
   await put(BUCKETS.desiredState, "d1._generation", { generation: 9, entries: 1 });
   await put(BUCKETS.taskPlan, "run.nonce.0", { runId: "run" });

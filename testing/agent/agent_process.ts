@@ -4,7 +4,6 @@
  * @module
  */
 import { PROGRAMS } from "../../build/programs.ts";
-import { SHORT_BOUNDS } from "./in_process_device.ts";
 import { agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
@@ -14,14 +13,16 @@ import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { BusAdmin } from "../../lib/bus/port.ts";
 import type { Notification } from "../../lib/systemd/notification.ts";
 import { listenNotifications, type NotifyReceiver } from "../../lib/systemd/notify.ts";
-import { bytesOf, DEVICE_ID } from "../samples/agent_samples.ts";
+import { fromSource } from "../builds/from_source.ts";
+import { bytesOf } from "../bytes.ts";
+import { Child } from "../child_process.ts";
 import { FakeUpdater } from "../fakes/fake_updater.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../servers/nats/server_config.ts";
 import { openTestBus, type TestBus } from "../servers/nats/test_bus.ts";
 import { waitUntil } from "../wait_until.ts";
-import { fromSource } from "../builds/from_source.ts";
-import { Child } from "../child_process.ts";
+import { SHORT_BOUNDS } from "./in_process_device.ts";
 
 /** Login of the operator. */
 export const OPERATOR = { user: "operator", password: "operator-password" };

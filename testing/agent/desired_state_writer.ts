@@ -6,7 +6,8 @@
 import { BUCKETS, desiredEntryKey, desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { bytesOf, DEVICE_ID } from "../samples/agent_samples.ts";
+import { bytesOf } from "../bytes.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
 
 /** Writes a device's desired state. */
 export class DesiredStateWriter {

@@ -4,9 +4,9 @@
  * @module
  */
 import { type AgentConfig, agentConfig } from "../../agent/config.ts";
-import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
 import { runAgent } from "../../agent/lifecycle/run_agent.ts";
 import type { AgentPorts, Session } from "../../agent/lifecycle/session.ts";
+import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
@@ -18,10 +18,11 @@ import { systemClock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { createLogger, type Logger } from "../../lib/log.ts";
-import { bytesOf, DEVICE_ID } from "../samples/agent_samples.ts";
+import { bytesOf } from "../bytes.ts";
 import { FakeNotifier } from "../fakes/fake_notifier.ts";
-import { sampleSystemAttempt } from "../samples/ledger_samples.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
+import { sampleSystemAttempt } from "../samples/ledger_samples.ts";
 import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
 import { waitUntil } from "../wait_until.ts";
 

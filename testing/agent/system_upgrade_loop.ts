@@ -14,11 +14,12 @@ import { FleetError } from "../../contracts/errors.ts";
 import { SYSTEM_STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import { type SystemUpgradeStatus, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { bytesOf, DEVICE_ID } from "../samples/agent_samples.ts";
+import { bytesOf } from "../bytes.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { FakeLedger } from "../fakes/fake_ledger.ts";
-import { runUid, sampleSystemAttempt } from "../samples/ledger_samples.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
+import { runUid, sampleSystemAttempt } from "../samples/ledger_samples.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -4,8 +4,8 @@
  * @module
  */
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import { Blockers } from "../../agent/reporting/blockers.ts";
 import type { AgentBuckets } from "../../agent/lifecycle/connect_nats.ts";
+import { Blockers } from "../../agent/reporting/blockers.ts";
 import type { LastDrain } from "../../agent/upgrade/agent_rules.ts";
 import { AgentUpgrades } from "../../agent/upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
@@ -21,9 +21,10 @@ import { FleetError } from "../../contracts/errors.ts";
 import { STATUS_MAX_BYTES } from "../../contracts/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { bytesOf, DEVICE_ID } from "../samples/agent_samples.ts";
+import { bytesOf } from "../bytes.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../fakes/memory_bus.ts";
+import { DEVICE_ID } from "../samples/agent_samples.ts";
 import { ScriptedUpdater } from "../scripted/scripted_updater.ts";
 
 /** The broker, the updater and the clock of a device, which outlive an agent. */

@@ -31,11 +31,6 @@ export const SMALL_BUCKET: BucketSpec = {
   baseBytes: 8_192,
 };
 
-/** Bytes of a text. */
-export function bytes(text: string): Uint8Array {
-  return new TextEncoder().encode(text);
-}
-
 /** Text of an entry's value; null for no entry. */
 export function text(entry: BusEntry | null | undefined): string | null {
   return entry === null || entry === undefined ? null : new TextDecoder().decode(entry.value);

@@ -4,10 +4,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { BLOCK_BYTES } from "./memory_disk.ts";
 import { MemoryFileSystem } from "./memory_file_system.ts";
 import { tornContents } from "./torn_content.ts";
-
-function bytes(text: string): Uint8Array {
-  return new TextEncoder().encode(text);
-}
+import { bytes } from "../bytes.ts";
 
 async function write(fs: FileSystem, path: string, text: string, sync: boolean): Promise<void> {
   const file = await fs.openExisting(path) ?? await fs.create(path, 0o600);

@@ -44,11 +44,6 @@ export function attemptOf(digit: number, overrides: Partial<AgentUpgradeAttempt>
   };
 }
 
-/** The bytes of a document. */
-export function bytesOf(document: unknown): Uint8Array {
-  return new TextEncoder().encode(JSON.stringify(document));
-}
-
 const PUBLIC: Readonly<Record<DurablePhase, UpgradePhase>> = {
   "preparing": "preparing",
   "activating": "starting",

@@ -6,7 +6,7 @@
 import { sha256Hex } from "../../contracts/digest.ts";
 import { DELTA_BLOCK_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import { encodeBlockIndex } from "../../lib/fetch/block_index.ts";
-import { programBytes } from "../../tests/integration/artifacts/installing_device.ts";
+import { programBytes } from "./artifact_bytes.ts";
 
 /** A copy with one byte changed in each of these blocks. */
 export function changed(bytes: Uint8Array, ...blocks: number[]): Uint8Array<ArrayBuffer> {

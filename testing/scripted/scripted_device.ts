@@ -14,6 +14,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/device.ts";
 import type { Bus, BusEntry } from "../../lib/bus/port.ts";
+import { bytesOf } from "../bytes.ts";
 
 /** How an attempt ends. */
 export type ScriptedOutcome = "complete" | "failed" | "rolled-back" | "rollback-failed" | "hang";
@@ -43,7 +44,6 @@ const PHASES: Readonly<Record<ScriptedOutcome, readonly UpgradePhase[]>> = {
 };
 
 const BOOT_ID = "b6d3a5ad-4b63-4d0e-9d3f-2f6a3d1c9b11";
-const encode = (document: unknown) => new TextEncoder().encode(JSON.stringify(document));
 const now = () => new Date().toISOString();
 
 /** A device that follows a script. */
@@ -139,7 +139,7 @@ export class ScriptedDevice {
   }
 
   async #put(name: typeof BUCKETS[keyof typeof BUCKETS], document: unknown): Promise<void> {
-    await (await this.#bus.bucket(name)).put(this.id, encode(document));
+    await (await this.#bus.bucket(name)).put(this.id, bytesOf(document));
   }
 
   async #beat(signal: AbortSignal): Promise<void> {

@@ -5,6 +5,7 @@ import { parseCommandLine as parseAgent } from "../../agent/command_line.ts";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
 import { parseCommandLine as parseOperator } from "../../operator/command_line.ts";
 import { parseCommandLine as parseUpdater } from "../../updater/command_line.ts";
+import { tryProgram } from "../../testing/run_program.ts";
 
 const words = (line: string) => line.split(" ").filter((word) => word !== "");
 
@@ -44,9 +45,8 @@ Deno.test("command lines of the earlier release: install.sh", async () => {
     "--zitadel-project 1 --control-plane --host a --nats-binary /n --fleet-size 10 --admin me --listen 0.0.0.0 " +
     "--port 4222 --tls-cert /c --tls-key /k --tls-ca /a";
   const run = async (...args: string[]) => {
-    const command = new Deno.Command(join(REPOSITORY_ROOT, "install.sh"), { args, stdin: "null" });
-    const { code, stderr } = await command.output();
-    return { code, said: new TextDecoder().decode(stderr) };
+    const { code, err } = await tryProgram(join(REPOSITORY_ROOT, "install.sh"), args);
+    return { code, said: err };
   };
   // It reads word by word: it gets to the help only when it has taken all before it.
   assertEquals(await run(...words(line), "--help"), { code: 0, said: "" });

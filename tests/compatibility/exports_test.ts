@@ -10,6 +10,7 @@ import * as today from "../../mod.ts";
 import { productNumbers } from "../architecture/product_numbers.ts";
 import { importFrom, testWithRelease } from "./earlier_release.ts";
 import { STORED_RELEASES, StoredRelease } from "./stored_release.ts";
+import { runProgram } from "../../testing/run_program.ts";
 
 /** Types with parameters, with arguments that show them. */
 const TYPE_ARGUMENTS: Readonly<Record<string, string>> = {
@@ -60,14 +61,7 @@ async function earlierExports(release: StoredRelease): Promise<Export[]> {
 }
 
 async function deno(...args: string[]): Promise<string> {
-  const { code, stderr, stdout } = await new Deno.Command(Deno.execPath(), {
-    args,
-    cwd: REPOSITORY_ROOT,
-    env: { NO_COLOR: "1" },
-    stdin: "null",
-  }).output();
-  if (code !== 0) throw new Error(`deno ${args[0]}: ${new TextDecoder().decode(stderr)}`);
-  return new TextDecoder().decode(stdout);
+  return await runProgram(Deno.execPath(), args, { cwd: REPOSITORY_ROOT, env: { NO_COLOR: "1" } });
 }
 
 Deno.test("every export of the earlier releases is there, and of its kind", async () => {

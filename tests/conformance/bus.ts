@@ -8,17 +8,17 @@ import { BUCKET_SPECS, type BucketName, BUCKETS, documentMaxBytes } from "../../
 import { BUCKET_KEY_MAX_CHARS } from "../../contracts/limits.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
-import { testBusFaults } from "./bus_faults.ts";
-import { testBusSpace } from "./bus_space.ts";
+import { codeOf } from "../../testing/assert/rejection.ts";
+import { bytes } from "../../testing/bytes.ts";
 import {
   type BusSubject,
-  bytes,
   type RegisterTest,
   SMALL_BUCKET,
   text,
   WatchTaker,
 } from "../../testing/conformance/bus_subject.ts";
-import { codeOf } from "../../testing/assert/rejection.ts";
+import { testBusFaults } from "./bus_faults.ts";
+import { testBusSpace } from "./bus_space.ts";
 
 const FLEET_SIZE = 10;
 

@@ -2,9 +2,10 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { bytes } from "../../testing/bytes.ts";
+import { text } from "../../testing/conformance/bus_subject.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { testBus } from "./bus.ts";
-import { bytes, text } from "../../testing/conformance/bus_subject.ts";
 import { openMemoryBusSubject } from "./memory_bus_subject.ts";
 
 testBus("bus in memory", openMemoryBusSubject);

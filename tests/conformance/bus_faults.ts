@@ -6,8 +6,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import type { BusStatus } from "../../lib/bus/port.ts";
-import { bytes, type RegisterTest, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
 import { errorOf } from "../../testing/assert/rejection.ts";
+import { bytes } from "../../testing/bytes.ts";
+import { type RegisterTest, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
 
 /** Registers the part of the suite that is about faults. */
 export function testBusFaults(test: RegisterTest): void {

@@ -4,7 +4,8 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { bytes, type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../testing/bytes.ts";
+import { type RegisterTest, SMALL_BUCKET, text, WatchTaker } from "../../testing/conformance/bus_subject.ts";
 
 const { name } = SMALL_BUCKET;
 

@@ -6,6 +6,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { DIGEST_CHUNK_BYTES, type LinkedFileSystem } from "../../lib/durable/file_system.ts";
+import { bytes } from "../../testing/bytes.ts";
 
 /** A file system under test. */
 export interface FileSystemSubject {
@@ -16,10 +17,6 @@ export interface FileSystemSubject {
 }
 
 type Check = (fs: LinkedFileSystem, root: string) => Promise<void>;
-
-function bytes(text: string): Uint8Array {
-  return new TextEncoder().encode(text);
-}
 
 async function put(fs: LinkedFileSystem, path: string, text: string, mode = 0o600): Promise<void> {
   const file = await fs.create(path, mode);

@@ -9,8 +9,9 @@ import { FleetError } from "../../contracts/errors.ts";
 import { DEVICE_GROUPS_MAX_BYTES, GROUPS_MAX } from "../../contracts/limits.ts";
 import { createLogger } from "../../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "../../operator/cache/group_source.ts";
+import { bytes } from "../../testing/bytes.ts";
+import type { BusSubject } from "../../testing/conformance/bus_subject.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
-import { type BusSubject, bytes } from "../../testing/conformance/bus_subject.ts";
 import { documentOf, followed, GroupsSubject } from "./group_source_subject.ts";
 
 /**

@@ -5,11 +5,12 @@
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import type { Bus, BusAdmin, KvBucket } from "../../lib/bus/port.ts";
 import { createLogger, type Logger } from "../../lib/log.ts";
 import type { GroupSource } from "../../operator/cache/group_source.ts";
-import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
-import { type BusSubject, bytes } from "../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../testing/bytes.ts";
+import type { BusSubject } from "../../testing/conformance/bus_subject.ts";
 
 /** A document with groups, filled up with blanks to a size. */
 export function documentOf(groups: readonly string[], sizeBytes = 0): Uint8Array {

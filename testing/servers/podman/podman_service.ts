@@ -6,6 +6,7 @@
  */
 import { waitUntil } from "../../wait_until.ts";
 import { ImageRegistry } from "./image_registry.ts";
+import { canRun } from "../../run_program.ts";
 
 const IMAGE = "localhost/app:1";
 
@@ -25,22 +26,14 @@ ${hasRunc ? 'runtime="runc"' : ""}
 `;
 }
 
-async function succeeds(command: string, ...args: string[]): Promise<boolean> {
-  try {
-    return (await new Deno.Command(command, { args, stdout: "null", stderr: "null" }).output()).success;
-  } catch {
-    return false;
-  }
-}
-
 /** Whether containers have control groups here, and limits with them. */
-export function hasRunc(): Promise<boolean> {
-  return succeeds("runc", "--version");
+export function hasRunc(): boolean {
+  return canRun("runc", ["--version"]);
 }
 
 /** Why no real Podman can be had here; undefined when one can. */
 export async function podmanMissing(): Promise<string | undefined> {
-  if (!await succeeds("podman", "--version")) return "podman is not installed";
+  if (!canRun("podman", ["--version"])) return "podman is not installed";
   const busybox = await busyboxPath();
   if (busybox === undefined) return "busybox-static is not installed";
   // Only a container that has run is a proof.
@@ -55,7 +48,7 @@ export async function podmanMissing(): Promise<string | undefined> {
 
 async function busyboxPath(): Promise<string | undefined> {
   for (const path of ["/usr/bin/busybox", "/bin/busybox"]) {
-    if (await succeeds(path, "true")) return path;
+    if (canRun(path, ["true"])) return path;
   }
   return undefined;
 }
@@ -169,7 +162,7 @@ export class PodmanService {
     }
     await Deno.copyFile(busybox, `${root}/bin/busybox`);
     for (const name of ["sh", "sleep", "cat", "true"]) await Deno.symlink("busybox", `${root}/bin/${name}`);
-    await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(await hasRunc()));
+    await Deno.writeTextFile(`${directory}/containers.conf`, containersConf(hasRunc()));
     await Deno.writeTextFile(
       `${directory}/registries.conf`,
       `[[registry]]\nlocation = ${JSON.stringify(this.registry.host)}\ninsecure = true\n`,

@@ -17,6 +17,7 @@ import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { tryProgram } from "../../../testing/run_program.ts";
 
 const BUILD = new URL("../../../build/main.ts", import.meta.url).pathname;
 const DEVICE_ID = "device-1";
@@ -35,15 +36,11 @@ const ignore = typeof ENVIRONMENT === "string";
 const skipped = ignore ? ` (skipped: ${ENVIRONMENT})` : "";
 
 async function build(outDir: string, version: string, ...args: string[]): Promise<ReleaseArtifact[]> {
-  const { code, stderr } = await new Deno.Command(Deno.execPath(), {
-    args: [
-      ...["run", "--quiet", "--allow-all", BUILD, "--format=compiled", "--version", version],
-      ...["--prelude", LAB_PRELUDE_PATH, "--out", outDir, ...args],
-    ],
-    env: ENVIRONMENT as Record<string, string>,
-    stdin: "null",
-  }).output();
-  assertEquals([code, new TextDecoder().decode(stderr)], [0, ""]);
+  const { code, err } = await tryProgram(Deno.execPath(), [
+    ...["run", "--quiet", "--allow-all", BUILD, "--format=compiled", "--version", version],
+    ...["--prelude", LAB_PRELUDE_PATH, "--out", outDir, ...args],
+  ], { env: ENVIRONMENT as Record<string, string> });
+  assertEquals([code, err], [0, ""]);
   return JSON.parse(await Deno.readTextFile(join(outDir, "release.json"))).artifacts;
 }
 

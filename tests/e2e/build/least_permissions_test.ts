@@ -5,7 +5,6 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
-import { fileURLToPath } from "node:url";
 import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { errorText } from "../../../contracts/errors.ts";
 import { newCalloutSeed } from "../../../lib/bus/callout_keys.ts";
@@ -22,8 +21,9 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
+import { startChild } from "../../../testing/child_process.ts";
+import { fromSource } from "../../../testing/builds/from_source.ts";
 
-const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 /** The kinds of permission that the runtime knows, which `--allow-all` grants together. */
 const KINDS = ["read", "write", "run", "net", "env", "sys", "ffi", "import"] as const;
 
@@ -194,26 +194,18 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
   await using remote = await proxiedIssuer(tls.directory);
   const run = async (permissions: readonly string[], settings: object, ...command: string[]) => {
     await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, ...settings }));
-    const { entryPoint } = PROGRAMS["fleet-operator"];
-    const child = new Deno.Command(Deno.execPath(), {
-      args: ["run", "--quiet", "--no-prompt", ...permissions, `${ROOT}${entryPoint}`, ...command, "--config", path],
+    await using operator = startChild({
+      command: fromSource("fleet-operator", [...command, "--config", path], permissions),
       env: { SSL_CERT_FILE: tls.caFile, KUBERNETES_SERVICE_HOST: "", ...remote.env },
-      stdin: "null",
-      stdout: "null",
-      stderr: "piped",
-    }).spawn();
-    const deadline = setTimeout(() => child.kill("SIGKILL"), 60_000);
-    let said = "";
+    });
     // Each is the end of what there is to see.
-    const hasSaidAll = () => /caches are synced|cannot connect|cannot watch|the issuer's keys/.test(said);
-    for await (const text of child.stderr.pipeThrough(new TextDecoderStream())) {
-      const isStopping = hasSaidAll();
-      said += text;
-      if (!isStopping && hasSaidAll()) child.kill("SIGTERM");
-    }
-    clearTimeout(deadline);
-    assert((await child.status).signal !== "SIGKILL", `the operator hung after: ${said}`);
-    return said;
+    const hasSaidAll = () => /caches are synced|cannot connect|cannot watch|the issuer's keys/.test(operator.stderr);
+    await waitUntil("the operator's last word", () => operator.hasEnded || hasSaidAll(), 60_000).catch(() =>
+      operator.kill("SIGKILL")
+    );
+    await operator.stop(60_000);
+    assert((await operator.ended).signal !== "SIGKILL", `the operator hung after: ${operator.stderr}`);
+    return operator.stderr;
   };
   const logs = async (wanted: string, permissions: readonly string[], kubernetes?: object) => {
     const cluster = kubernetes && { kubernetes, nats: { servers: [besideCluster.url] } };

@@ -3,16 +3,12 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { sourcePaths } from "../../../build/source_tree.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
+import { tryProgram } from "../../../testing/run_program.ts";
 
 const MAIN = new URL("../../../build/main.ts", import.meta.url).pathname;
 
 async function build(outDir: string, args: string[], env: Record<string, string> = {}) {
-  const { code, stderr, stdout } = await new Deno.Command(Deno.execPath(), {
-    args: ["run", "--quiet", "--allow-all", MAIN, "--out", outDir, ...args],
-    env,
-    stdin: "null",
-  }).output();
-  return { code, out: new TextDecoder().decode(stdout), err: new TextDecoder().decode(stderr) };
+  return await tryProgram(Deno.execPath(), ["run", "--quiet", "--allow-all", MAIN, "--out", outDir, ...args], { env });
 }
 
 Deno.test("a release folder holds what its manifest and its sums say, and the same bytes every time", () =>

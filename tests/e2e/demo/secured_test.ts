@@ -2,30 +2,23 @@ import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
 import { assertNothingLeft, assertTold } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
-
-async function temporaryFolder(): Promise<AsyncDisposable & { readonly path: string }> {
-  const path = await Deno.makeTempDir();
-  return { path, [Symbol.asyncDispose]: () => Deno.remove(path, { recursive: true }) };
-}
+import { tryProgram } from "../../../testing/run_program.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 
 Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, until Ctrl-C", async () => {
   // A run is too costly to have one more for the other store.
   const store = missingApiServer() === null ? ["--kubernetes"] : [];
   await using demo = await DemoProcess.start(["--auth", "--keep", ...store]);
-  await using home = await temporaryFolder();
+  await using home = await tempFolder();
   const [, setUp = ""] = await demo.printed(/In another terminal:\n\n((?: {2}.*\n)+)/);
   await demo.printed(/NATS listens on tls:/);
   assertEquals(demo.output.includes("kubectl --kubeconfig"), store.length > 0);
   assertTold(demo.output);
   assertMatch(demo.output, /ok +a valid token without the device role: refused/);
   const inOtherTerminal = async (command: string): Promise<string> => {
-    const { stdout, stderr } = await new Deno.Command("/bin/sh", {
-      args: ["-ec", `${setUp}${command}`],
-      clearEnv: true,
-      env: { PATH: "/usr/bin:/bin", HOME: home.path },
-      stdin: "null",
-    }).output();
-    return new TextDecoder().decode(stdout) + new TextDecoder().decode(stderr);
+    const env = { PATH: "/usr/bin:/bin", HOME: home.dir };
+    const { out, err } = await tryProgram("/bin/sh", ["-ec", `${setUp}${command}`], { clearEnv: true, env });
+    return out + err;
   };
   const [deleting] = /(?<=^ {2})fleetctl delete release [^ ]+/m.exec(demo.output) ?? [""];
   const [status] = /fleet-updater status --root [^ ]+/.exec(demo.output) ?? [""];

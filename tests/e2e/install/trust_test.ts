@@ -2,6 +2,7 @@ import { assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { installed, LIBRARY } from "./installed_device.ts";
+import { tryProgram } from "../../../testing/run_program.ts";
 
 /** Who ran which program. */
 async function runs(world: InstallSandbox): Promise<ReadonlySet<string>> {
@@ -58,13 +59,8 @@ for (const shell of ["dash", "bash"]) {
       await Deno.writeTextFile(join(release, shell), text);
       const options = ["--root", world.root, ...firstInstall(world, release).slice(2)];
       const run = async (args: readonly string[], stdin = "") => {
-        const pipes = { stdin: "piped", stdout: "null", stderr: "piped" } as const;
-        const child = new Deno.Command(shell, { args: [...args], cwd: release, ...pipes }).spawn();
-        const writer = child.stdin.getWriter();
-        await writer.write(new TextEncoder().encode(stdin)).catch(() => {});
-        await writer.close().catch(() => {});
-        const { code, stderr } = await child.output();
-        return [code, new TextDecoder().decode(stderr)];
+        const { code, err } = await tryProgram(shell, args, { cwd: release, stdin });
+        return [code, err];
       };
       const refused = [64, "install.sh: --from is required when install.sh is piped; see install.sh --help\n"];
       const before = await world.tree();

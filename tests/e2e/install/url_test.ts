@@ -5,6 +5,7 @@ import { sourcePaths } from "../../../build/source_tree.ts";
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
+import { tryProgram } from "../../../testing/run_program.ts";
 
 interface Served {
   readonly world: InstallSandbox;
@@ -85,17 +86,9 @@ Deno.test("install.sh can be piped into a shell, and one that was cut off does n
   served(async ({ host, world }) => {
     const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
     const pipe = async (script: string) => {
-      const child = new Deno.Command("sh", {
-        args: ["-s", "--", "--root", world.root, ...firstInstall(world, `${host.origin}/fleet`)],
-        env: { CURL_CA_BUNDLE: world.path("authority.pem") },
-        stdin: "piped",
-        stdout: "null",
-        stderr: "null",
-      }).spawn();
-      const writer = child.stdin.getWriter();
-      await writer.write(new TextEncoder().encode(script)).catch(() => {});
-      await writer.close().catch(() => {});
-      return (await child.status).code;
+      const args = ["-s", "--", "--root", world.root, ...firstInstall(world, `${host.origin}/fleet`)];
+      const env = { CURL_CA_BUNDLE: world.path("authority.pem") };
+      return (await tryProgram("sh", args, { env, stdin: script })).code;
     };
     const before = await world.tree();
     for (const share of [0.3, 0.6, 0.9]) await pipe(text.slice(0, text.length * share));

@@ -19,6 +19,7 @@ import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { missingKeycloak, startKeycloak } from "./keycloak.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 
 const PAGE = await Deno.readTextFile(`${REPOSITORY_ROOT}/docs/guides/identity.md`);
 const missing = missingKeycloak();
@@ -34,10 +35,7 @@ Deno.test({
   const programs = `${release}/bin/script`;
   const sh = async (script: string, cwd = base) => {
     const env = { ...keycloak.env, PATH: [keycloak.bin, release, programs, Deno.env.get("PATH")].join(":") };
-    const { code, stderr, stdout } = await new Deno.Command("sh", { args: ["-ec", script], cwd, env, stdin: "null" })
-      .output();
-    assertEquals(code, 0, `${script}: ${new TextDecoder().decode(stderr)}`);
-    return new TextDecoder().decode(stdout);
+    return await runProgram("sh", ["-ec", script], { cwd, env });
   };
   const deno = Deno.execPath();
   await sh(

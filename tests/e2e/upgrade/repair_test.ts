@@ -10,21 +10,11 @@ import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
-
-interface Run {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
-}
+import { type ProgramResult, tryProgram } from "../../../testing/run_program.ts";
 
 /** Runs a command of the updater's program on a device, as root would. */
-async function updaterCommand(fleet: Fleet, device: FleetDevice, ...args: string[]): Promise<Run> {
-  const { code, stdout, stderr } = await new Deno.Command(`${fleet.directory}/fleet-updater`, {
-    args: [...args, "--root", device.root],
-    stdin: "null",
-  }).output();
-  const decoder = new TextDecoder();
-  return { code, out: decoder.decode(stdout), err: decoder.decode(stderr) };
+async function updaterCommand(fleet: Fleet, device: FleetDevice, ...args: string[]): Promise<ProgramResult> {
+  return await tryProgram(`${fleet.directory}/fleet-updater`, [...args, "--root", device.root]);
 }
 
 async function quarantine(fleet: Fleet, device: FleetDevice): Promise<void> {

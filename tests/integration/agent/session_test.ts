@@ -6,10 +6,11 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { errnoError } from "../../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
-import { attemptOf, bytesOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { attemptOf, DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 async function whileReady(fixture: InProcessDevice, ports: Partial<AgentPorts>, test: () => Promise<unknown>) {
   const life = fixture.start(ports);

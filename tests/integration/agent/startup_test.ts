@@ -9,10 +9,11 @@ import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { acquireLock } from "../../../lib/durable/process_lock.ts";
 import { exitCodeOf } from "../../../lib/program.ts";
-import { attemptOf, bytesOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
-import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { type AgentLife, InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { FakeNotifier } from "../../../testing/fakes/fake_notifier.ts";
+import { attemptOf, DEVICE_ID, STARTED_AT, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** The steps that STATUS named, each once, in order. */
 function steps({ notifier }: AgentLife): ReadinessStep[] {

@@ -3,15 +3,16 @@ import { assertEquals } from "@std/assert";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/errors.ts";
-import { attemptOf, bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";
+import { attemptOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
 import { ScriptedUpdater } from "../../../testing/scripted/scripted_updater.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { fleetAccountsConfig } from "../../../testing/servers/nats/server_config.ts";
 import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 /** The reconnect races with the deletion event, so a single round may miss the bug. */
 const ROUNDS = 5;

@@ -3,14 +3,15 @@ import { assertEquals, assertRejects } from "@std/assert";
 import { StartupError } from "../../../agent/lifecycle/readiness.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { attemptOf, bytesOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
+import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { FakeLedger } from "../../../testing/fakes/fake_ledger.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { attemptOf, DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { runUid } from "../../../testing/samples/ledger_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 function withoutPodman(fixture: InProcessDevice, natsRetryWindowMs = 60_000) {
   fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, natsRetryWindowMs } };

@@ -5,6 +5,7 @@ import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifa
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
 import { referrersTag } from "../../../lib/oci/registry_session.ts";
+import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { changed, INDEX, LYING_INDEX, NEW, OLD, SHA256 } from "../../../testing/samples/delta_samples.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
@@ -19,7 +20,7 @@ import {
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DELTA_BYTES, file, PARTIAL, SEED, sequence, status, test, upgrade } from "./delta_downloads.ts";
-import { programBytes, withArtifactWorld } from "./installing_device.ts";
+import { withArtifactWorld } from "./installing_device.ts";
 import { withRegistry } from "./running_registry.ts";
 
 const transientFaults = (bytes: Uint8Array): ArtifactBehaviour[] => [

@@ -6,12 +6,13 @@ import { assert, assertEquals } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { type FaultProxy, startFaultProxy } from "../../../testing/servers/artifacts/fault_proxy.ts";
 import { manifestOver, startScriptedRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 import type { ArtifactBehaviour } from "../../../testing/servers/https/artifact_behaviour.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
-import { artifactBytes, type ArtifactWorld, forget, install, withArtifactWorld } from "./installing_device.ts";
+import { type ArtifactWorld, forget, install, withArtifactWorld } from "./installing_device.ts";
 
 const BYTES = artifactBytes(150_000);
 const SHA256 = sha256Hex(BYTES);

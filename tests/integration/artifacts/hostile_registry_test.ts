@@ -3,6 +3,7 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { OCI_MANIFEST_MAX_BYTES } from "../../../contracts/limits.ts";
 import { OCI_INDEX_TYPE, OCI_MANIFEST_TYPE } from "../../../contracts/oci_artifact.ts";
 import { FETCH_RESUMES_MAX } from "../../../lib/http/fetch_run.ts";
+import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { NEW as BYTES, SHA256 } from "../../../testing/samples/delta_samples.ts";
 import {
   indexOver,
@@ -12,13 +13,7 @@ import {
 } from "../../../testing/servers/artifacts/scripted_registry.ts";
 import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { type DownloadPath, publish, testBothPaths, upgrade } from "./delta_downloads.ts";
-import {
-  artifactBytes,
-  type ArtifactWorld,
-  install,
-  type InstallOutcome,
-  withArtifactWorld,
-} from "./installing_device.ts";
+import { type ArtifactWorld, install, type InstallOutcome, withArtifactWorld } from "./installing_device.ts";
 
 const ARCHITECTURE = Deno.build.arch === "x86_64" ? "amd64" : "arm64";
 const PLATFORM = { architecture: ARCHITECTURE, os: "linux" };

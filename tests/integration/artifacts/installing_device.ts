@@ -11,7 +11,6 @@ import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { artifactFetcher } from "../../../lib/fetch/fetcher.ts";
 import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
-import { seededRandom } from "../../../testing/seeded_random.ts";
 import { withSystemAuthorities } from "../../../testing/servers/https/system_authorities.ts";
 import { createTestAuthority, type TestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { prepareCandidate } from "../../../updater/agent_upgrade/candidate.ts";
@@ -40,14 +39,6 @@ export async function withArtifactWorld(test: (world: ArtifactWorld) => Promise<
   } finally {
     await Deno.remove(directory, { recursive: true });
   }
-}
-
-/** Bytes that nothing compresses, the same for the same seed. */
-export function artifactBytes(sizeBytes: number, seed = 1): Uint8Array<ArrayBuffer> {
-  const random = seededRandom(seed);
-  const words = new Uint32Array(Math.ceil(sizeBytes / 4));
-  for (let index = 0; index < words.length; index++) words[index] = random() * 2 ** 32;
-  return new Uint8Array(words.buffer.slice(0, sizeBytes));
 }
 
 /** How an installation ended, and the files it left. */
@@ -105,12 +96,4 @@ export async function install(world: ArtifactWorld, options: InstallOptions): Pr
 /** Forgets what a device has installed. */
 export async function forget(world: ArtifactWorld, device = "device"): Promise<void> {
   await Deno.remove(`${world.directory}/${device}`, { recursive: true }).catch(() => {});
-}
-
-/** Bytes that begin as a program for an architecture does. */
-export function programBytes(sizeBytes: number, arch: "x86_64" | "aarch64", seed = 1): Uint8Array<ArrayBuffer> {
-  const bytes = artifactBytes(sizeBytes, seed);
-  bytes.set([0x7f, 0x45, 0x4c, 0x46, 2, 1]);
-  new DataView(bytes.buffer).setUint16(18, arch === "x86_64" ? 62 : 183, true);
-  return bytes;
 }

@@ -1,18 +1,12 @@
 /** A real nginx: what it does by itself, what it is told to do, and what a proxy before it does to its connections. */
 import { assert, assertEquals } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
-import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
-import {
-  artifactBytes,
-  type ArtifactWorld,
-  forget,
-  install,
-  type InstallOptions,
-  withArtifactWorld,
-} from "./installing_device.ts";
+import { artifactBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
 import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
+import { startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
+import { type ArtifactWorld, forget, install, type InstallOptions, withArtifactWorld } from "./installing_device.ts";
 
 const BYTES = artifactBytes(700_000);
 const SHA256 = sha256Hex(BYTES);

@@ -2,8 +2,9 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { sha256Hex } from "../../../contracts/digest.ts";
 import { PUSH_PIECE_BYTES } from "../../../fleetctl/artifacts/push_artifact.ts";
+import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
-import { forget, install, programBytes } from "./installing_device.ts";
+import { forget, install } from "./installing_device.ts";
 import { type RegistryWorld, withRegistry } from "./running_registry.ts";
 
 const ARCH = Deno.build.arch;

@@ -9,13 +9,7 @@ import { startDockerRegistry } from "../../../testing/servers/artifacts/docker_r
 import type { ServerProcess } from "../../../testing/servers/artifacts/server_process.ts";
 import { startTokenService, type TokenService } from "../../../testing/servers/artifacts/token_service.ts";
 import { type ArtifactWorld, withArtifactWorld } from "./installing_device.ts";
-
-/** How a command line ended. */
-export interface FleetctlRun {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
-}
+import { type ProgramResult } from "../../../testing/run_program.ts";
 
 /** A registry, and what speaks to it. */
 export interface RegistryWorld extends ArtifactWorld {
@@ -25,7 +19,7 @@ export interface RegistryWorld extends ArtifactWorld {
   /** Writes a file; gives its path. */
   file(name: string, bytes: Uint8Array): Promise<string>;
   /** Runs fleetctl, which trusts the world's authority and has the login of the token service. */
-  fleetctl(args: readonly string[], environment?: Readonly<Record<string, string>>): Promise<FleetctlRun>;
+  fleetctl(args: readonly string[], environment?: Readonly<Record<string, string>>): Promise<ProgramResult>;
 }
 
 const USER = "ci";
@@ -78,7 +72,7 @@ export function withRegistry(
 export async function runArtifactCommand(
   args: readonly string[],
   environment: Readonly<Record<string, string>>,
-): Promise<FleetctlRun> {
+): Promise<ProgramResult> {
   const terminal = new MemoryTerminal();
   const never = () => Promise.reject(new Error("a command about artifacts needs no fleet"));
   const code = await runFleetctl(args, {

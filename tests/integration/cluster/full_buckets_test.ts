@@ -6,7 +6,9 @@ import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { MARKER_MIN_AGE_MS } from "../../../operator/cleanup/retention.ts";
-import { bytes, text } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { text } from "../../../testing/conformance/bus_subject.ts";
+import { startControllers } from "../../../testing/operator/start_operator.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
 import {
   eventually,
@@ -14,7 +16,6 @@ import {
   RECOVERY_TIMEOUT_MS,
   testWithCluster,
 } from "../../../testing/servers/nats/nats_cluster.ts";
-import { startControllers } from "../../../testing/operator/start_operator.ts";
 
 const SPECS = BUCKET_SPECS.map((spec) => ({ ...spec, baseBytes: 16_000, bytesPerDevice: 1_000 }));
 const PATIENT = { leaderWaitMs: RECOVERY_TIMEOUT_MS, requestTimeoutMs: 30_000, watchHeartbeatMs: 5_000 };

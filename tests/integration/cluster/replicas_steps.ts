@@ -6,10 +6,11 @@ import { openStore } from "../../../fleet/access/open_store.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { BucketGroupSource, deviceMatchesStore } from "../../../operator/cache/group_source.ts";
-import { bytes, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { codeOf } from "../../../testing/assert/rejection.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 import { eventually, NatsCluster, RECOVERY_TIMEOUT_MS } from "../../../testing/servers/nats/nats_cluster.ts";
-import { codeOf } from "../../../testing/assert/rejection.ts";
 
 const specsOf = (...names: BucketName[]) => BUCKET_SPECS.filter(({ name }) => names.includes(name));
 const PATIENT = { leaderWaitMs: RECOVERY_TIMEOUT_MS };

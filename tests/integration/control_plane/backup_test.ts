@@ -6,7 +6,7 @@ import { setRestoreHold } from "../../../lib/bus/restore_hold.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { loadConfig } from "../../../operator/config.ts";
 import { loadDashboardConfig } from "../../../operator/dashboard.ts";
-import { bytes } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
 import { asAdmin, fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { teamPage } from "../../../testing/fleetctl/team_page.ts";
 import { freePort } from "../../../testing/free_port.ts";

@@ -9,12 +9,13 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/bucke
 import { FleetError } from "../../../contracts/errors.ts";
 import { NatsBucket } from "../../../lib/bus/kv_bucket.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { bytes, text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { allEntries } from "../../../testing/servers/nats/test_fleet.ts";
-import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 
 type Row = readonly [what: string, ...subjects: string[]];
 

@@ -4,7 +4,7 @@ import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { API_PREFIX, RESTORE_HOLD_STREAM, streamName } from "../../../contracts/subjects.ts";
 import { AdminBus } from "../../../lib/bus/admin_bus.ts";
 import { connectBus } from "../../../lib/bus/connect.ts";
-import { bytes } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
 import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";

@@ -3,16 +3,16 @@ import { BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
-import { bytesOf } from "../../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
-import { MemoryTerminal } from "../../../testing/fakes/memory_terminal.ts";
+import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
+import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
-import { asAdmin, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 
 Deno.test("resume asks before it does what it previews, and no tick from before the restore runs", async () => {
   await using plane = await startControlPlane();

@@ -3,11 +3,12 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/bucke
 import { FleetError } from "../../../contracts/errors.ts";
 import type { BusBounds } from "../../../lib/bus/nats_settings.ts";
 import type { BusStatus, KvBucket, WatchEvent } from "../../../lib/bus/port.ts";
-import { bytes, text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { errorOf } from "../../../testing/assert/rejection.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { openTestBus, type TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { errorOf } from "../../../testing/assert/rejection.ts";
 
 interface World {
   readonly server: NatsServer;

@@ -1,10 +1,11 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { headers } from "@nats-io/nats-core";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
-import { devicePermissions } from "../../../contracts/subjects.ts";
 import { FleetError } from "../../../contracts/errors.ts";
+import { devicePermissions } from "../../../contracts/subjects.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
-import { bytes, text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { text, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import { usersConfig } from "../../../testing/servers/nats/server_config.ts";

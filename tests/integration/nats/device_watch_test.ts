@@ -6,7 +6,8 @@ import { bucketStreamConfig, compareStreamConfig } from "../../../lib/bus/admin_
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { NOTICE_KEYS_MAX } from "../../../lib/bus/notice_follower.ts";
 import { republishes } from "../../../lib/bus/republish.ts";
-import { bytes, WatchTaker } from "../../../testing/conformance/bus_subject.ts";
+import { bytes } from "../../../testing/bytes.ts";
+import { WatchTaker } from "../../../testing/conformance/bus_subject.ts";
 import { type NatsServer, startNatsServer } from "../../../testing/servers/nats/nats_server.ts";
 import type { TestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { openFleetBus, testFleetConfig } from "../../../testing/servers/nats/test_fleet.ts";

@@ -71,7 +71,7 @@ Deno.test({
 
 Deno.test({
   name: `Podman: limits of a container are the kernel's${skipped}`,
-  ignore: missing !== undefined || !await hasRunc(),
+  ignore: missing !== undefined || !hasRunc(),
   fn: async () => {
     const service = await PodmanService.start();
     try {

@@ -14,12 +14,13 @@ import type { KvBucket } from "../../../lib/bus/port.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { Operator } from "../../../operator/operator.ts";
-import { bytesOf, statusOf } from "../../../testing/samples/agent_samples.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
+import { statusOf } from "../../../testing/samples/agent_samples.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 
 export const NAME = "agent";

@@ -2,8 +2,8 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { CANARY_DEFERRAL_MAX_MS } from "../../../fleet/rollout/canaries.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
-import { bytesOf } from "../../../testing/samples/agent_samples.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
 import { type ModelDevice, NAME, ReleaseWorld } from "./release_world.ts";
 

@@ -15,9 +15,9 @@ import {
 import type { PackageGroup } from "../../../contracts/system_upgrade.ts";
 import { encodeJournal } from "../../../lib/durable/journal_codec.ts";
 import { silentLogger } from "../../../lib/log.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { bytesOf } from "../../../testing/samples/agent_samples.ts";
 import {
   accepted,
   LEDGER_START_MS,
