@@ -48,7 +48,8 @@ export class MemoryStream {
 
   /** Newest entries under a filter in the order of their revisions, deletions included. */
   matching(filter: string): BusEntry[] {
-    return [...this.#entries.values()].filter((entry) => matchesFilter(filter, entry.key));
+    const start = filter.replace(/[*>].*/, "");
+    return [...this.#entries.values()].filter(({ key }) => key.startsWith(start) && matchesFilter(filter, key));
   }
 
   /**

@@ -239,11 +239,13 @@ export class InProcessFleet implements AsyncDisposable {
     const read = async () => (await Promise.all(buckets.map((name) => this.revision(name)))).join();
     let last = await read();
     let sinceMs = performance.now();
-    await waitUntil("rest", async () => {
+    const isQuiet = async () => {
       const next = await read();
       if (next !== last) [last, sinceMs] = [next, performance.now()];
       return performance.now() - sinceMs > quietMs;
-    }, timeoutMs);
+    };
+    // Each look reads three whole buckets, and a write between two looks still shows.
+    await waitUntil("rest", isQuiet, timeoutMs, quietMs / 3);
   }
 
   /** Ends everything. */
