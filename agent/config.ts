@@ -21,7 +21,7 @@ import {
 import { type Bounds, boundsDecoder } from "../lib/config/bounds.ts";
 import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { type IdentitySettings, identitySettings } from "../lib/identity/identity_settings.ts";
-import { parseServiceKey } from "../lib/identity/service_key.ts";
+import { parseServiceKey } from "../lib/identity/token_request.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
 /** Interval between polls of the updater's transaction while one is active, in ms. */

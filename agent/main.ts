@@ -7,12 +7,12 @@ import { SOCKET_MESSAGE_MAX_BYTES } from "../contracts/limits.ts";
 import { formatReadinessStatus } from "../contracts/readiness.ts";
 import { connectBusWithin } from "../lib/bus/connect.ts";
 import { type BusOptions, natsAuth } from "../lib/bus/nats_settings.ts";
+import { writeAll } from "../lib/byte_io.ts";
 import { ConfigError } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { acquireLock } from "../lib/durable/process_lock.ts";
-import { readServiceKey } from "../lib/identity/service_key.ts";
-import { requestToken } from "../lib/identity/token_request.ts";
+import { readServiceKey, requestToken } from "../lib/identity/token_request.ts";
 import { createLogger, type Logger, silentLogger } from "../lib/log.ts";
 import { printableJsonLine } from "../lib/printable.ts";
 import { EXIT_CODES, runCommandLine } from "../lib/program.ts";
@@ -20,16 +20,16 @@ import { notifierFromEnvironment } from "../lib/systemd/notify.ts";
 import { exchange } from "../lib/unix_exchange.ts";
 import { HELP_TEXT, type Invocation, parseCommandLine } from "./command_line.ts";
 import { type AgentConfig, loadConfig } from "./config.ts";
+import type { Connector } from "./lifecycle/connect_nats.ts";
+import { runAgent } from "./lifecycle/run_agent.ts";
+import { selfTestRun } from "./lifecycle/self_test_run.ts";
+import type { AgentPorts } from "./lifecycle/session.ts";
+import { TokenKeeper } from "./lifecycle/token_keeper.ts";
+import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
-import { runAgent } from "./lifecycle/run_agent.ts";
-import type { AgentPorts } from "./lifecycle/session.ts";
-import type { Connector } from "./lifecycle/connect_nats.ts";
-import { selfTestRun } from "./lifecycle/self_test_run.ts";
-import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
-import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
 
 function busOptions(config: AgentConfig, name: string, tokens: TokenKeeper | null): BusOptions {
   const { bounds, deviceId, nats } = config;
@@ -83,9 +83,8 @@ function startsFrom(text: string | undefined): number | undefined {
   return text !== undefined && /^[1-9][0-9]{0,8}$/.test(text) ? Number(text) : undefined;
 }
 
-async function print(text: string): Promise<void> {
-  const bytes = new TextEncoder().encode(text);
-  for (let written = 0; written < bytes.length;) written += await Deno.stdout.write(bytes.subarray(written));
+function print(text: string): Promise<void> {
+  return writeAll(Deno.stdout, new TextEncoder().encode(text));
 }
 
 /** A typo in the configuration does not stop the agent, but must not go unnoticed. */

@@ -5,7 +5,7 @@
  */
 
 import type { Architecture } from "../contracts/formats.ts";
-import { ELF_HEAD_BYTES, elfArchitectureOf } from "../lib/elf_header.ts";
+import { ELF_HEAD_BYTES, elfArchitectureOf } from "../fleetctl/artifacts/inspect_artifact.ts";
 
 /**
  * The architecture of a 64-bit little-endian ELF program.

@@ -8,7 +8,7 @@
  * @module
  */
 
-import { elfArchitectureOf } from "../lib/elf_header.ts";
+import { elfArchitectureOf } from "../fleetctl/artifacts/inspect_artifact.ts";
 
 /** The largest page of an aarch64 kernel. A layout that suits it also suits 4 and 16 KiB. */
 const PAGE_BYTES = 64 * 1024;

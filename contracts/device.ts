@@ -1,5 +1,6 @@
 /**
- * Per-device documents in NATS: the info and heartbeats that a device publishes, and the groups assigned to it.
+ * Per-device documents in NATS: the info and heartbeats that a device publishes, its hold, and the groups assigned to
+ * it.
  *
  * @module
  */
@@ -30,10 +31,31 @@ import {
   uuid,
   version,
 } from "./formats.ts";
-import { type DeviceHold, deviceHold } from "./hold.ts";
-import { CAPABILITIES_MAX, DEVICE_GROUPS_MAX_BYTES, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX } from "./limits.ts";
+import {
+  CAPABILITIES_MAX,
+  DEVICE_GROUPS_MAX_BYTES,
+  MOUNT_PATH_MAX_CHARS,
+  MOUNTS_MAX,
+  SHORT_TEXT_MAX_CHARS,
+} from "./limits.ts";
 import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { described } from "./schema.ts";
+
+/** Decodes the reason of a hold or a retirement. */
+export const reasonText: Decoder<string> = text({
+  what: "one line of text",
+  maxChars: SHORT_TEXT_MAX_CHARS,
+  // deno-lint-ignore no-control-regex -- control characters are what it refuses
+  pattern: /^[^\u0000-\u001f\u007f]*$/,
+});
+
+/** Decodes a hold. */
+export const deviceHold: Decoder<DeviceHold> = object({
+  reason: described("Why, for whoever wonders about this device.", reasonText),
+  until: described("When the hold ends by itself.", instant),
+});
+/** A hold. */
+export type DeviceHold = { readonly reason: string; readonly until: string };
 
 /** Schema version of the documents in this file. */
 export const DEVICE_SCHEMA = 1;

@@ -5,7 +5,7 @@
  */
 import { UPGRADE_PHASES, type UpgradePhase } from "./agent_upgrade.ts";
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
-import { type WorkloadSupport, workloadSupport } from "./device.ts";
+import { type DeviceHold, deviceHold, reasonText, type WorkloadSupport, workloadSupport } from "./device.ts";
 import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import {
   type Architecture,
@@ -21,7 +21,6 @@ import {
   uuid,
   version,
 } from "./formats.ts";
-import { type DeviceHold, deviceHold, reasonText } from "./hold.ts";
 import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,

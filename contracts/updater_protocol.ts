@@ -15,9 +15,9 @@ import {
   type UpgradePhase,
 } from "./agent_upgrade.ts";
 import { decodeError, type Decoder, flag, integer, list, nullable, object, oneOf, oneOfOr, optional } from "./codec.ts";
+import { type DeviceHold, deviceHold } from "./device.ts";
 import { FAILURE_CLASSES, type FailureClass } from "./errors.ts";
 import { absolutePath, detail, instant, reason, sha256Hex, shortText, uuid, version } from "./formats.ts";
-import { type DeviceHold, deviceHold } from "./hold.ts";
 import { CAPABILITIES_MAX } from "./limits.ts";
 import {
   SYSTEM_UPGRADE_SCHEMA,

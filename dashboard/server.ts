@@ -1,18 +1,21 @@
 /**
- * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start.
+ * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start. It has no users of
+ * its own: it has a key for one person, or a proxy for a team.
  *
  * @module
  */
-import { type Context, Hono } from "hono";
+import { type Context, Hono, type MiddlewareHandler } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { etag } from "hono/etag";
+import { getCookie, setCookie } from "hono/cookie";
+import { createHash, timingSafeEqual } from "node:crypto";
 import { errorText, FleetError } from "../contracts/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import type { Logger } from "../lib/log.ts";
-import { keyHolderOnly, loopbackNamesOnly, ownFormsOnly } from "./access.ts";
 import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./model/actions.ts";
 import { LiveFleet } from "./model/live_fleet.ts";
+import { Visit } from "./model/visit.ts";
 import { actionPage } from "./pages/action.ts";
 import { devicesPage } from "./pages/devices.ts";
 import { nowPage } from "./pages/now.ts";
@@ -20,7 +23,38 @@ import { listPage, resourcePage } from "./pages/resource.ts";
 import { runsPage } from "./pages/runs.ts";
 import { layout, messagePage, type Page, withRelativeLinks } from "./parts/layout.ts";
 import { KIND_PATHS } from "./parts/markup.ts";
-import { Visit } from "./model/visit.ts";
+
+export function isLoopback(host: string): boolean {
+  return /^(?:localhost|127(?:\.\d+){3}|::1|\[::1\])$/.test(host);
+}
+
+/** Stops DNS rebinding. Any port passes, so that an SSH tunnel works. */
+const loopbackNamesOnly: MiddlewareHandler = async (c, next) => {
+  if (isLoopback(new URL(c.req.url).hostname)) return await next();
+  return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
+};
+
+/** Keeps out the other users of this machine. The key moves from the address into a cookie. */
+function keyHolderOnly(key: string): MiddlewareHandler {
+  const digest = (text: string) => createHash("sha256").update(text).digest();
+  const matches = (given = "") => timingSafeEqual(digest(given), digest(key));
+  return async (c, next) => {
+    // Cookies ignore ports, and one person may have several dashboards open.
+    const cookie = `fleet-key-${new URL(c.req.url).port}`;
+    if (matches(c.req.query("key"))) {
+      setCookie(c, cookie, key, { httpOnly: true, sameSite: "Strict" });
+      return c.redirect("/", 303);
+    }
+    if (matches(getCookie(c, cookie))) return await next();
+    return c.text("Cannot show this page without its key: open the address that 'fleetctl dashboard' printed\n", 401);
+  };
+}
+
+/** `SameSite` is not enough, because every port of 127.0.0.1 is the same site. */
+const ownFormsOnly: MiddlewareHandler = async (c, next) => {
+  if (c.req.header("sec-fetch-site") === "same-origin") return await next();
+  return c.text("Cannot accept a form that was not sent from this dashboard\n", 403);
+};
 
 /** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
 export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;
@@ -31,7 +65,7 @@ import pageStyle from "./browser/page.css" with { type: "text" };
 import partStyle from "./browser/parts.css" with { type: "text" };
 import chartStyle from "./browser/charts.css" with { type: "text" };
 
-export interface DashboardOptions {
+interface DashboardOptions {
   readonly host: string;
   /** With 0 the system picks one. */
   readonly port: number;

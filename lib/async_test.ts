@@ -1,6 +1,6 @@
-import { assertEquals } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
-import { aborted, Backoff, onAbort, WakeUp } from "./async.ts";
+import { aborted, Backoff, EventLoopSlice, onAbort, WakeUp } from "./async.ts";
 
 /** Whether a pause is over, once everything has run that can. */
 async function isOver(pause: Promise<void>): Promise<boolean> {
@@ -61,4 +61,24 @@ Deno.test("a backoff doubles up to its ceiling, starts over after a reset, and e
   backoff.reset();
   assertEquals(backoff.nextMs(), 50);
   assertEquals(await isOver(backoff.pause(AbortSignal.abort())), true);
+});
+
+Deno.test("work that renews its slice lets timers have their turn", async () => {
+  let fired = false;
+  setTimeout(() => fired = true, 0);
+  const slice = new EventLoopSlice(5);
+  const startMs = performance.now();
+  while (!fired) {
+    if (slice.isOver) await slice.renew();
+    else await Promise.resolve();
+    assert(performance.now() - startMs < 5_000, "a timer waits for ever");
+  }
+});
+
+Deno.test("a slice is over after its time and not before", async () => {
+  const long = new EventLoopSlice(1_000_000);
+  const none = new EventLoopSlice(0);
+  assertEquals([long.isOver, none.isOver], [false, true]);
+  await long.renew();
+  assertEquals(long.isOver, false);
 });

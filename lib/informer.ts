@@ -7,9 +7,8 @@
  * @module
  */
 import { errorText, isFleetError } from "../contracts/errors.ts";
-import { Backoff, onAbort } from "./async.ts";
+import { Backoff, EventLoopSlice, onAbort } from "./async.ts";
 import type { BackoffOptions, Clock } from "./deadline.ts";
-import { EventLoopSlice } from "./event_loop_slice.ts";
 import type { LogFields, Logger } from "./log.ts";
 
 /** The value of a key, or the marker of its deletion. */

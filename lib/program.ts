@@ -128,6 +128,11 @@ export function runProgram(program: Program): void {
   void work(program, stopSignal());
 }
 
+/** An error in what the user gave: an argument, or a file that it names. */
+export function inputError(message: string, cause?: unknown): FleetError {
+  return new FleetError(message, { code: "E_USAGE", cause });
+}
+
 /** A command-line error, from a message or from the first sentence of what `parseArgs` threw. */
 export function usageError(program: string, problem: unknown): FleetError {
   const text = typeof problem === "string" ? problem : errorText(problem).replace(/\. .*$|\.$/, "");

@@ -16,3 +16,17 @@ export function requireDeno(action: string, feature: string): void {
     failureClass: "environment",
   });
 }
+
+/**
+ * The errno name of a runtime error, if it has one.
+ *
+ * @param error What was caught
+ */
+export function errnoOf(error: unknown): string | undefined {
+  if (!(error instanceof Error)) return undefined;
+  // Deno reports EDQUOT only by its number on Linux.
+  if (("errno" in error && error.errno === -122) || /^[\w ]+\(os error 122\)/.test(error.message)) return "EDQUOT";
+  const code = "code" in error ? error.code : undefined;
+  if (code === "ERR_INVALID_ARG_VALUE") return "EINVAL";
+  return typeof code === "string" && /^E[A-Z0-9]+$/.test(code) ? code : undefined;
+}

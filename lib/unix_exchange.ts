@@ -8,10 +8,9 @@ import { parseJson } from "../contracts/codec.ts";
 import { defined } from "../contracts/defined.ts";
 import { errorText, FleetError, type RetryClass } from "../contracts/errors.ts";
 import { onAbort } from "./async.ts";
-import { type Clock, withDeadline } from "./deadline.ts";
 import { type ByteReader, readToEnd, writeAll } from "./byte_io.ts";
-import { errnoOf } from "./durable/file_system.ts";
-import { IS_DENO } from "./runtime.ts";
+import { type Clock, withDeadline } from "./deadline.ts";
+import { errnoOf, IS_DENO } from "./runtime.ts";
 
 /** Bounds of an {@link exchange}. */
 export interface ExchangeOptions {

@@ -7,9 +7,8 @@
 import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/codec.ts";
 import { errorText, isFleetError } from "../contracts/errors.ts";
 import { shortText } from "../contracts/formats.ts";
-import { isLoopback } from "../dashboard/access.ts";
 import { DASHBOARD_POLL_MS } from "../dashboard/model/live_fleet.ts";
-import { Dashboard } from "../dashboard/server.ts";
+import { Dashboard, isLoopback } from "../dashboard/server.ts";
 import { fleetOnBus } from "../fleet/access/bus_fleet.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";

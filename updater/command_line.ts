@@ -8,7 +8,6 @@ import { BUILD_VERSION } from "../contracts/build_info.ts";
 import type { FleetError } from "../contracts/errors.ts";
 import type { HoldOptions } from "../lib/hold_options.ts";
 import { usageError } from "../lib/program.ts";
-import type { OutputFormat } from "./commands/status.ts";
 
 export const HELP_TEXT =
   `fleet-updater ${BUILD_VERSION}: upgrades this device's agent and system, and rolls back a failed agent.
@@ -123,3 +122,5 @@ function outputOf(value = "text"): OutputFormat {
   if (value !== "text" && value !== "json") throw usage(`--output is ${value}, must be text or json`);
   return value;
 }
+
+export type OutputFormat = "text" | "json";

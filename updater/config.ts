@@ -4,6 +4,7 @@
  * @module
  */
 import { type Decoded, flag, object, oneOf, optional, text } from "../contracts/codec.ts";
+import { FleetError } from "../contracts/errors.ts";
 import { absolutePath, deviceId } from "../contracts/formats.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,
@@ -14,6 +15,7 @@ import {
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
 import { boundsDecoder } from "../lib/config/bounds.ts";
+import type { AgentUser } from "./services/agent_command.ts";
 import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";
 
 /** Initial delay before retrying a rollback after an environment fault, in ms. */
@@ -90,3 +92,45 @@ export const updaterConfig = object({
   bounds: optional(bounds),
 });
 export type UpdaterConfig = Decoded<typeof updaterConfig>;
+
+// Resolves user and group names from `/etc/passwd` and `/etc/group`, because the runtime has no call for it.
+
+/** Resolves the accounts that the configuration names. @throws {FleetError} `E_NO_ACCOUNT` */
+export async function resolveAccounts(
+  { agentUser, socketGroup }: UpdaterConfig,
+): Promise<{ user: AgentUser | undefined; socketGid: number | undefined }> {
+  const user = agentUser === undefined
+    ? undefined
+    : { ...userIds(await Deno.readTextFile("/etc/passwd"), agentUser), name: agentUser };
+  const socketGid = socketGroup === undefined ? undefined : groupId(await Deno.readTextFile("/etc/group"), socketGroup);
+  return { user, socketGid };
+}
+
+export function userIds(passwd: string, name: string): { uid: number; gid: number } {
+  const fields = fieldsOf(passwd, name);
+  const uid = idOf(fields?.[2]);
+  const gid = idOf(fields?.[3]);
+  if (uid === undefined || gid === undefined) throw unknownAccount("user", name);
+  return { uid, gid };
+}
+
+export function groupId(group: string, name: string): number {
+  const gid = idOf(fieldsOf(group, name)?.[2]);
+  if (gid === undefined) throw unknownAccount("group", name);
+  return gid;
+}
+
+function fieldsOf(table: string, name: string): string[] | undefined {
+  return table.split("\n").map((line) => line.split(":")).find(([first]) => first === name);
+}
+
+function idOf(value: string | undefined): number | undefined {
+  return value !== undefined && /^[0-9]{1,10}$/.test(value) ? Number(value) : undefined;
+}
+
+function unknownAccount(what: string, name: string): FleetError {
+  return new FleetError(`Cannot find the ${what} ${name}: run install.sh, or fix updater.json`, {
+    code: "E_NO_ACCOUNT",
+    failureClass: "environment",
+  });
+}

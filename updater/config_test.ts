@@ -1,5 +1,6 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertThrows } from "@std/assert";
 import { decodeProblems } from "../contracts/decode_problems.ts";
+import { FleetError } from "../contracts/errors.ts";
 import {
   HTTPS_CONNECT_TIMEOUT_MS,
   HTTPS_REQUEST_TIMEOUT_MS,
@@ -8,7 +9,14 @@ import {
   SERVICE_STOP_TIMEOUT_MS,
   SOCKET_READ_TIMEOUT_MS,
 } from "../contracts/limits.ts";
-import { ACCOUNT_NAME_MAX_CHARS, ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, updaterConfig } from "./config.ts";
+import {
+  ACCOUNT_NAME_MAX_CHARS,
+  groupId,
+  ROLLBACK_RETRY_MAX_MS,
+  ROLLBACK_RETRY_MIN_MS,
+  updaterConfig,
+  userIds,
+} from "./config.ts";
 import { SERVICE_RESTART_DELAY_MS } from "./services/service_manager.ts";
 
 const MINIMAL = { deviceId: "device-1", services: { kind: "process" } };
@@ -65,3 +73,17 @@ for (const [name, limitMs] of Object.entries(BOUNDS)) {
     }
   });
 }
+
+const PASSWD = "root:x:0:0:root:/root:/bin/bash\nfleet-agent:x:990:991::/nonexistent:/usr/sbin/nologin\nbroken:x:a:b\n";
+const GROUP = "root:x:0:\nfleet-agent:x:991:\n";
+
+Deno.test("userIds() and groupId() find the numbers of a name", () => {
+  assertEquals(userIds(PASSWD, "fleet-agent"), { uid: 990, gid: 991 });
+  assertEquals(groupId(GROUP, "fleet-agent"), 991);
+});
+
+Deno.test("userIds() and groupId() name the account that is not there", () => {
+  assertThrows(() => userIds(PASSWD, "fleet"), FleetError, "user fleet");
+  assertThrows(() => userIds(PASSWD, "broken"), FleetError, "user broken");
+  assertThrows(() => groupId(GROUP, "wheel"), FleetError, "group wheel");
+});

@@ -8,7 +8,9 @@ import { deviceKey } from "../../contracts/buckets.ts";
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type DeferredIntent, DEVICE_SCHEMA, type Heartbeat } from "../../contracts/device.ts";
+import type { BlockedCause } from "../../contracts/device_blockers.ts";
 import { errorText } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
 import { HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
 import type { FirstHeartbeat } from "../../contracts/system_upgrade.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
@@ -105,5 +107,30 @@ export class HeartbeatLoop {
     await this.#bucket.put(deviceKey(deviceId), new TextEncoder().encode(canonicalJson(beat)));
     const { sequence, bootId, at } = beat;
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };
+  }
+}
+
+/** What is blocking the agent, as shown in heartbeats and device info: one message per cause until it clears. */
+export class Blockers {
+  readonly #causes = new Map<BlockedCause, string>();
+  readonly #onChange: () => void;
+
+  /** @param onChange Called when the text changes */
+  constructor(onChange: () => void = () => {}) {
+    this.#onChange = onChange;
+  }
+
+  /** Sets the one-line message of a cause such as "updater" or "desired-state"; null clears it. */
+  set(cause: BlockedCause, text: string | null): void {
+    const before = this.text();
+    if (text === null) this.#causes.delete(cause);
+    else this.#causes.set(cause, text);
+    if (this.text() !== before) this.#onChange();
+  }
+
+  /** All causes in one bounded line, or undefined when there is none. */
+  text(): string | undefined {
+    if (this.#causes.size === 0) return undefined;
+    return bounded([...this.#causes].map(([cause, text]) => `${cause}: ${text}`).join("; "));
   }
 }

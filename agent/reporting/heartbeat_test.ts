@@ -2,12 +2,17 @@ import { assertEquals } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { type DeferredIntent, type Heartbeat, heartbeat } from "../../contracts/device.ts";
-import { DEVICE_DOCUMENT_MAX_BYTES, HEARTBEAT_INTERVAL_MS, HEARTBEAT_JITTER_MS } from "../../contracts/limits.ts";
+import {
+  DETAIL_MAX_CHARS,
+  DEVICE_DOCUMENT_MAX_BYTES,
+  HEARTBEAT_INTERVAL_MS,
+  HEARTBEAT_JITTER_MS,
+} from "../../contracts/limits.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
-import { HEARTBEAT_MIN_GAP_MS, HeartbeatLoop } from "./heartbeat.ts";
+import { Blockers, HEARTBEAT_MIN_GAP_MS, HeartbeatLoop } from "./heartbeat.ts";
 
 const FACTS = {
   version: "1.0.0",
@@ -146,3 +151,25 @@ Deno.test("HeartbeatLoop waits for a bucket that is not there, and beats when it
   ending.abort();
   await running;
 });
+
+Deno.test("Blockers lists each cause until it clears, and reports only changes", () => {
+  let changes = 0;
+  const blockers = new Blockers(() => changes++);
+  blockers.set("updater", null);
+  assertEquals([blockers.text(), changes], [undefined, 0]);
+  blockers.set("updater", "away");
+  blockers.set("updater", "away");
+  blockers.set("journal", "of another device");
+  assertEquals([blockers.text(), changes], ["updater: away; journal: of another device", 2]);
+  blockers.set("updater", null);
+  blockers.set("journal", null);
+  assertEquals([blockers.text(), changes], [undefined, 4]);
+});
+
+for (const extra of [-1, 0, 1]) {
+  Deno.test(`Blockers with a text of ${DETAIL_MAX_CHARS + extra} characters`, () => {
+    const blockers = new Blockers();
+    blockers.set("link", "y".repeat(DETAIL_MAX_CHARS + extra - 6));
+    assertEquals(blockers.text()?.length, Math.min(DETAIL_MAX_CHARS, DETAIL_MAX_CHARS + extra));
+  });
+}

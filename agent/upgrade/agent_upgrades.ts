@@ -18,11 +18,10 @@ import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
-import type { Blockers } from "../reporting/blockers.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
+import type { Blockers } from "../reporting/heartbeat.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import { freeBytes } from "../reporting/vitals.ts";
-import type { AgentBuckets } from "../lifecycle/connect_nats.ts";
 import {
   type AgentIntent,
   type AgentRejection,
@@ -46,7 +45,7 @@ import { DEFERRALS, errorDeferral } from "./updater_client.ts";
 
 interface AgentUpgradesOptions extends ReconcilerOptions {
   readonly facts: Pick<DeviceFacts, "arch" | "bootId">;
-  readonly buckets: Pick<AgentBuckets, "upgradeIntent" | "upgradeStatus">;
+  readonly buckets: { readonly upgradeIntent: KvBucket; readonly upgradeStatus: KvBucket };
   readonly lastDrain: LastDrain | null;
   readonly space: Pick<InstallSpace, "freeFor">;
   readonly blockers: Blockers;

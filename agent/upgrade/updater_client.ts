@@ -5,10 +5,9 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import type { DeviceHold, DeviceInfo } from "../../contracts/device.ts";
 import type { DeferReason } from "../../contracts/device_blockers.ts";
-import type { DeviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { DeviceHold } from "../../contracts/hold.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, SOCKET_STATUS_TIMEOUT_MS } from "../../contracts/limits.ts";
 import {
   UPDATER_PROTOCOL,
@@ -19,7 +18,7 @@ import {
 } from "../../contracts/updater_protocol.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Blockers } from "../reporting/blockers.ts";
+import type { Blockers } from "../reporting/heartbeat.ts";
 
 /** One request and its response on the updater's socket. */
 type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;

@@ -15,7 +15,7 @@ import type { Clock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 import { NATS_RETRY } from "../config.ts";
-import type { Blockers } from "../reporting/blockers.ts";
+import type { Blockers } from "../reporting/heartbeat.ts";
 import {
   applySnapshot,
   type DesiredChange,

@@ -7,7 +7,7 @@ import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
-import { Blockers } from "../reporting/blockers.ts";
+import { Blockers } from "../reporting/heartbeat.ts";
 import { DesiredStateFollower } from "./desired_state_follower.ts";
 
 class Fixture {

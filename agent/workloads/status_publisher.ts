@@ -14,7 +14,7 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { NATS_RETRY } from "../config.ts";
-import type { Blockers } from "../reporting/blockers.ts";
+import type { Blockers } from "../reporting/heartbeat.ts";
 import { OwnDocument } from "../reporting/own_document.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 

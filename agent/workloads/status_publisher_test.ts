@@ -8,7 +8,7 @@ import { bytesOf } from "../../testing/bytes.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
-import { Blockers } from "../reporting/blockers.ts";
+import { Blockers } from "../reporting/heartbeat.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 import { StatusPublisher } from "./status_publisher.ts";
 

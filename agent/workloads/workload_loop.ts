@@ -14,7 +14,7 @@ import type { Logger } from "../../lib/log.ts";
 import { WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
-import type { Blockers } from "../reporting/blockers.ts";
+import type { Blockers } from "../reporting/heartbeat.ts";
 import { type Applied, applySteps, WORKLOAD_SETTLE_MS } from "./apply_steps.ts";
 import { LABELS, type Ownership } from "./container_labels.ts";
 import { ContainerSurvey } from "./container_survey.ts";

@@ -16,11 +16,10 @@ import {
   shellText,
   START_RUN,
 } from "../model/actions.ts";
-import { lines } from "../parts/blocks.ts";
-import { copyable } from "../parts/findings.ts";
+import type { Visit } from "../model/visit.ts";
+import { copyable, lines } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import { type Content, h, KIND_PATHS, resourcePath, verbatim } from "../parts/markup.ts";
-import type { Visit } from "../model/visit.ts";
 
 export interface ActionRequest {
   readonly action: Action;

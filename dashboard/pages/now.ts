@@ -9,8 +9,9 @@ import { reasonsText } from "../../fleet/rollout/history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
+import type { Report, Visit } from "../model/visit.ts";
+import { findingCard } from "../parts/blocks.ts";
 import { curveChart } from "../parts/curves.ts";
-import { findingCard } from "../parts/findings.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
   amount,
@@ -28,7 +29,6 @@ import {
   time,
   withQuery,
 } from "../parts/markup.ts";
-import type { Report, Visit } from "../model/visit.ts";
 import { AGENT_STATES } from "./devices.ts";
 import { resourceTable } from "./resource.ts";
 import { runMark } from "./runs.ts";

@@ -17,8 +17,7 @@ import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/history.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
-import { advicePanel, cell, description, paged, table } from "../parts/blocks.ts";
-import { controls, findingCard } from "../parts/findings.ts";
+import { advicePanel, cell, controls, description, findingCard, paged, table } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import {
   amount,

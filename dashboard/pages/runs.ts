@@ -9,8 +9,8 @@ import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/history.ts";
 import { nextTicks } from "../../fleet/schedules/kind.ts";
 import { START_RUN } from "../model/actions.ts";
-import { paged, table } from "../parts/blocks.ts";
-import { controls } from "../parts/findings.ts";
+import type { Visit } from "../model/visit.ts";
+import { controls, paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
   amount,
@@ -26,7 +26,6 @@ import {
   timeText,
   withQuery,
 } from "../parts/markup.ts";
-import type { Visit } from "../model/visit.ts";
 import { DASHBOARD_RUNS_MAX, resourceTable } from "./resource.ts";
 
 type Run = TaskHistoryRecord;

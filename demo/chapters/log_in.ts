@@ -5,8 +5,7 @@
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { readServiceKey } from "../../lib/identity/service_key.ts";
-import { requestToken } from "../../lib/identity/token_request.ts";
+import { readServiceKey, requestToken } from "../../lib/identity/token_request.ts";
 import { expectEqual } from "../expectation.ts";
 import type { Story } from "../story.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { Blockers } from "../../agent/reporting/blockers.ts";
+import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { isTerminalPhase, UPGRADE_PHASES } from "../../contracts/agent_upgrade.ts";
 import { BLOCKED_CAUSES, DEFER_REASONS } from "../../contracts/device_blockers.ts";
@@ -23,8 +23,6 @@ import {
   sampleDeviceStatus,
   sampleReleaseStatus,
 } from "../../testing/fleetctl/memory_fleet.ts";
-import { digest } from "../../testing/samples/operator_samples.ts";
-import { runSpec } from "../../testing/samples/task_samples.ts";
 import {
   addDevices,
   addRun,
@@ -33,10 +31,12 @@ import {
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { digest } from "../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../conditions.ts";
-import { releaseState } from "../releases/kind.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
+import { releaseState } from "../releases/kind.ts";
 import type { Finding } from "./finding.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import {
@@ -21,13 +21,18 @@ import {
   parseOciReference,
 } from "../../contracts/oci_reference.ts";
 import { byteSize } from "../../fleet/display/format.ts";
+import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.ts";
 import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
-import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
+import { inputError } from "../../lib/program.ts";
 import type { Report } from "../render/terminal.ts";
-import { artifactKind } from "./artifact_kind.ts";
-import { ARTIFACT_HEAD_BYTES } from "./push_plan.ts";
+
+/** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
+export const ARTIFACT_HEAD_BYTES = 256;
+
+/** Bytes of the header that hold class, byte order and machine. */
+export const ELF_HEAD_BYTES = 20;
 
 /** What a device of one architecture would find. */
 export interface InspectedAgent {
@@ -106,7 +111,7 @@ export async function inspectArtifact(text: string, options: InspectOptions): Pr
   if (!text.startsWith("oci:")) return await inspectFile(text, options);
   const reference = parseOciReference(text);
   if ("problem" in reference) {
-    throw new FleetError(`Cannot inspect ${text}: it ${reference.problem}`, { code: "E_USAGE" });
+    throw inputError(`Cannot inspect ${text}: it ${reference.problem}`);
   }
   return await inspectReference(reference, options);
 }
@@ -175,4 +180,24 @@ async function inspectAgent(
   } catch (error) {
     return { ...known, problem: problemOf(error) };
   }
+}
+
+const MACHINES: ReadonlyMap<number, Architecture> = new Map([[62, "x86_64"], [183, "aarch64"]]);
+
+/** Null unless the bytes start a 64-bit little-endian executable for a supported architecture. */
+export function elfArchitectureOf(head: Uint8Array): Architecture | null {
+  if (head.byteLength < ELF_HEAD_BYTES || head.subarray(0, 6).join() !== "127,69,76,70,2,1") return null;
+  return MACHINES.get(new DataView(head.buffer, head.byteOffset).getUint16(18, true)) ?? null;
+}
+
+/** An executable for one architecture, or a script for all. */
+export type ArtifactKind =
+  | { readonly form: Extract<BinaryForm, "compiled">; readonly arch: Architecture }
+  | { readonly form: Extract<BinaryForm, "script"> };
+
+/** Null unless the bytes start a supported ELF executable or a `#!` script. */
+export function artifactKind(head: Uint8Array): ArtifactKind | null {
+  const arch = elfArchitectureOf(head);
+  if (arch !== null) return { form: "compiled", arch };
+  return head[0] === 0x23 && head[1] === 0x21 ? { form: "script" } : null;
 }

@@ -21,6 +21,7 @@ import {
 } from "../../lib/http/fetch_run.ts";
 import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
 import { OCI_REDIRECTS_MAX, redirectTarget, referrersTag, RegistrySession } from "../../lib/oci/registry_session.ts";
+import { inputError } from "../../lib/program.ts";
 import type { Report } from "../render/terminal.ts";
 import { type PushDocument, type PushPlan, type PushReferrer, withReferrer } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
@@ -139,7 +140,7 @@ class Uploader {
   async file(path: string, digest: string, sizeBytes: number, onUploaded: OnUploaded): Promise<void> {
     const bytes = await Deno.readFile(path);
     if (bytes.length !== sizeBytes) {
-      throw new FleetError(`Cannot push ${path}: it changed during the push`, { code: "E_USAGE" });
+      throw inputError(`Cannot push ${path}: it changed during the push`);
     }
     let inPieces = false;
     for (let failures = 0;;) {

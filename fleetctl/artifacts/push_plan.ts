@@ -4,7 +4,7 @@
  * @module
  */
 import { sha256Hex } from "../../contracts/digest.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/errors.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/formats.ts";
 import { ARTIFACT_MAX_BYTES, DELTA_MIN_BYTES } from "../../contracts/limits.ts";
 import {
@@ -20,12 +20,10 @@ import {
   ociDocument,
 } from "../../contracts/oci_artifact.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
-import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
-import { type ArtifactKind, artifactKind } from "./artifact_kind.ts";
-
-/** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
-export const ARTIFACT_HEAD_BYTES = 256;
+import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../lib/fetch/block_index.ts";
+import { inputError } from "../../lib/program.ts";
+import { ARTIFACT_HEAD_BYTES, type ArtifactKind, artifactKind } from "./inspect_artifact.ts";
 
 export interface PushFile {
   readonly path: string;
@@ -70,10 +68,6 @@ export interface PushPlan {
   readonly top: PushDocument;
 }
 
-function usage(message: string): FleetError {
-  return new FleetError(message, { code: "E_USAGE" });
-}
-
 function documentOf(mediaType: string, value: unknown): PushDocument {
   const bytes = new TextEncoder().encode(JSON.stringify(value));
   return { mediaType, digest: `sha256:${sha256Hex(bytes)}`, bytes };
@@ -105,7 +99,7 @@ export function withReferrer(stored: Uint8Array | null, manifest: PushDocument):
   const list: { manifests: OciDescriptor[] } = stored === null
     ? { schemaVersion: 2, mediaType: OCI_INDEX_TYPE, manifests: [] }
     : JSON.parse(new TextDecoder().decode(stored));
-  if (ociDocument(list, OCI_INDEX_TYPE).kind !== "index") throw usage("its referrers tag is not an OCI index");
+  if (ociDocument(list, OCI_INDEX_TYPE).kind !== "index") throw inputError("its referrers tag is not an OCI index");
   const isListed = list.manifests.some(({ digest }) => digest === manifest.digest);
   if (!isListed) list.manifests.push({ ...descriptorOf(manifest), artifactType: BLOCK_INDEX_TYPE });
   return documentOf(OCI_INDEX_TYPE, list);
@@ -114,16 +108,18 @@ export function withReferrer(stored: Uint8Array | null, manifest: PushDocument):
 function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] {
   const { path, kind, sizeBytes } = file;
   if (sizeBytes > ARTIFACT_MAX_BYTES) {
-    throw usage(`Cannot push ${path}: it has ${sizeBytes} bytes, devices accept at most ${ARTIFACT_MAX_BYTES}`);
+    throw inputError(`Cannot push ${path}: it has ${sizeBytes} bytes, devices accept at most ${ARTIFACT_MAX_BYTES}`);
   }
   if (kind === null) {
-    throw usage(`Cannot push ${path}: it is neither an x86_64 or aarch64 executable nor a script starting with #!`);
+    throw inputError(
+      `Cannot push ${path}: it is neither an x86_64 or aarch64 executable nor a script starting with #!`,
+    );
   }
   if (kind.form === "script") {
     return (arches.length === 0 ? ARCHITECTURES : arches).map((arch) => ({ arch, form: kind.form, file }));
   }
   if (arches.length > 0 && !arches.includes(kind.arch)) {
-    throw usage(`Cannot push ${path}: it is a program for ${kind.arch}, --arch says ${arches.join(", ")}`);
+    throw inputError(`Cannot push ${path}: it is a program for ${kind.arch}, --arch says ${arches.join(", ")}`);
   }
   return [{ arch: kind.arch, form: kind.form, file }];
 }
@@ -138,7 +134,7 @@ export function pushPlan(files: readonly PushFile[], version: string, arches: re
     const same = agents.filter((agent) => agent.arch === arch);
     if (same.length > 1) {
       const paths = same.map(({ file }) => file.path).join(" and ");
-      throw usage(`Cannot push two agents for ${arch}: ${paths}`);
+      throw inputError(`Cannot push two agents for ${arch}: ${paths}`);
     }
   }
   const empty: PushDocument = {
@@ -180,6 +176,6 @@ export async function readPushFile(path: string): Promise<PushFile> {
     // Computed again, because the file next to the binary may be missing or stale.
     return { ...read, blockIndex: await encodeBlockIndex(await osFileSystem.readChunks(path) ?? [], digest.sha256) };
   } catch (error) {
-    throw new FleetError(`Cannot push ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+    throw inputError(`Cannot push ${path}: ${errorText(error)}`, error);
   }
 }

@@ -2,7 +2,7 @@ import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/limits.ts";
 import { agentLayer, manifestFor, ociDocument } from "../../contracts/oci_artifact.ts";
-import type { ArtifactKind } from "./artifact_kind.ts";
+import type { ArtifactKind } from "./inspect_artifact.ts";
 import { type PushDocument, type PushFile, pushPlan } from "./push_plan.ts";
 
 const file = (path: string, kind: ArtifactKind | null, sizeBytes = 7): PushFile => ({

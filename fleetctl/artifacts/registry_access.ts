@@ -5,11 +5,12 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/errors.ts";
 import { readToEnd } from "../../lib/byte_io.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
 import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
+import { inputError } from "../../lib/program.ts";
 import type { Environment } from "../connection/settings.ts";
 
 /** The `--registry-*` options. Each one overrides its environment variable. */
@@ -25,18 +26,14 @@ export interface RegistryAccess {
   readonly login?: RegistryLogin;
 }
 
-function usage(message: string, cause?: unknown): FleetError {
-  return new FleetError(message, { code: "E_USAGE", cause });
-}
-
 async function readSecretFile(file: string, decode: (bytes: Uint8Array) => string): Promise<string> {
   try {
     using opened = await Deno.open(file, { read: true });
     const bytes = await readToEnd(opened, SECRET_FILE_MAX_BYTES);
-    if (bytes === null) throw usage(`it has more than ${SECRET_FILE_MAX_BYTES} bytes`);
+    if (bytes === null) throw inputError(`it has more than ${SECRET_FILE_MAX_BYTES} bytes`);
     return decode(bytes);
   } catch (error) {
-    throw usage(`Cannot read ${file}: ${errorText(error)}`, error);
+    throw inputError(`Cannot read ${file}: ${errorText(error)}`, error);
   }
 }
 
@@ -64,8 +61,8 @@ async function resolveLogin(
       ? environment("FLEETCTL_REGISTRY_PASSWORD")
       : await readSecretFile(passwordFile, writtenSecret);
     if (password !== undefined && password !== "") return { user, password };
-    throw usage("the registry user has no password: use --registry-password-file or FLEETCTL_REGISTRY_PASSWORD");
+    throw inputError("the registry user has no password: use --registry-password-file or FLEETCTL_REGISTRY_PASSWORD");
   }
-  if (passwordFile !== undefined) throw usage("the registry password has no user: use --registry-user");
+  if (passwordFile !== undefined) throw inputError("the registry password has no user: use --registry-user");
   return authFile === undefined ? undefined : loginOf(await readSecretFile(authFile, writtenText), host, authFile);
 }

@@ -9,9 +9,10 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
+import { inputError } from "../../lib/program.ts";
+import type { OutputOptions, Target } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { type Terminal, withProgress } from "../render/terminal.ts";
-import type { OutputOptions, Target } from "../arguments.ts";
 import type { CommandContext } from "../runner.ts";
 import { fleetImpact, type FleetState, ofKind } from "./impact.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
@@ -94,5 +95,5 @@ export async function confirmTasks(
   if (answer === true) return;
   if (answer === false) throw new FleetError("Nothing was started", { code: "E_NOT_CONFIRMED" });
   const task = devices === 0 ? "this task" : `a task on ${counted(devices, "device")}`;
-  throw new FleetError(`Cannot start ${task} without confirmation: use a terminal, or pass --yes`, { code: "E_USAGE" });
+  throw inputError(`Cannot start ${task} without confirmation: use a terminal, or pass --yes`);
 }

@@ -23,7 +23,7 @@ import {
 import { isAvailable, rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { byName } from "../commands/listing.ts";
+import { byName } from "./plan.ts";
 
 /** Resources of any kind. */
 export type FleetState = readonly ResourceOf[ResourceKind][];

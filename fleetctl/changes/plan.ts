@@ -6,11 +6,11 @@
 import { accepts } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import type { ResourceKind, StoredMetadata } from "../../contracts/resource.ts";
+import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
-import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
 
 /** What applying a document did, or would do. `apply -o json` prints it. */
 export interface ApplyResult {
@@ -69,4 +69,8 @@ function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }:
 
 export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {
   return new FleetError(`Cannot ${verb} ${qualifiedName(kind, name)}: ${why}`, { code: "E_CONFLICT" });
+}
+
+export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R[]): Map<string, R> {
+  return new Map(resources.map((resource) => [resource.metadata.name, resource]));
 }

@@ -9,10 +9,10 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import { byName } from "../commands/listing.ts";
+import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout, type FleetState, obstacle, ofKind, type Outlook, outlookIn } from "./impact.ts";
+import { byName } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
 
 export interface Takeover {

@@ -11,11 +11,12 @@ import {
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
 import { reportedValue } from "../../fleet/fleet_access.ts";
+import { addDevicesCommand, type DevicesOptions } from "../arguments.ts";
+import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { addDevicesCommand, type DevicesOptions } from "../arguments.ts";
-import { byName, isSelected, notFound, printTargets } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { isSelected, notFound, printTargets } from "./listing.ts";
 
 const HELP = `
 Examples:

@@ -4,24 +4,26 @@
  * @module
  */
 import { type Command, Option } from "commander";
+import { createHash, createPublicKey, generateKeyPairSync } from "node:crypto";
 import { FleetError } from "../../contracts/errors.ts";
 import type { TokenSettings } from "../../fleet/callout_settings.ts";
 import { writtenSecret } from "../../lib/config/written_text.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../lib/identity/identity_settings.ts";
-import { parseServiceKey, type ServiceKey } from "../../lib/identity/service_key.ts";
+import { parseServiceKey, type ServiceKey } from "../../lib/identity/token_request.ts";
+import { inputError } from "../../lib/program.ts";
 import { shell, shellWords } from "../../lib/shell_command.ts";
+import { checkedName } from "../arguments.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
+import { selfSigned } from "../nats/certificates.ts";
 import { CA_FILE, passwordOf, readPlan, savedSecrets, writeServerConfigs } from "../nats/control_files.ts";
-import { newKeyFile, publicKeyFiles } from "../nats/device_key.ts";
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { lockouts, servedBy } from "../nats/lockouts.ts";
 import { serverUrls, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
-import { checkedName } from "../arguments.ts";
-import { folderOption } from "./nats_init.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+import { folderOption } from "./nats_init.ts";
 
 const HELP = `
 Examples:
@@ -51,8 +53,6 @@ interface Login {
   readonly steps: readonly string[];
 }
 
-const usage = (message: string) => new FleetError(message, { code: "E_USAGE" });
-
 export function addEnroll(device: Command, runner: CommandRunner): void {
   device.command("enroll").description("create a device's credentials and print its install options")
     .argument("<id>", "the device id")
@@ -79,11 +79,13 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
   const plan = readPlan(control);
   const { zitadelUrl: issuer } = plan;
   if (options.newKey && plan.oidcIssuer !== undefined) {
-    throw usage("--new-key works only with Zitadel; to replace this device's key, enroll into an empty folder (--out)");
+    throw inputError(
+      "--new-key works only with Zitadel; to replace this device's key, enroll into an empty folder (--out)",
+    );
   }
-  if (options.newKey && zitadelTokenFile === undefined) throw usage("--new-key requires --zitadel-token-file");
+  if (options.newKey && zitadelTokenFile === undefined) throw inputError("--new-key requires --zitadel-token-file");
   if (zitadelTokenFile !== undefined && issuer === undefined) {
-    throw usage("--zitadel-token-file: this control plane was set up without --zitadel-url");
+    throw inputError("--zitadel-token-file: this control plane was set up without --zitadel-url");
   }
   const trusted = control.read(CA_FILE);
   if (trusted === null) throw control.unusable(CA_FILE, "it is missing");
@@ -113,7 +115,7 @@ async function passwordLogin(options: EnrollOptions, out: Folder, world: Fleetct
   const { deviceId, dir, readmit } = options;
   const known = readmit === undefined ? undefined : writtenSecret(await world.readInput(readmit)).trim();
   if (known !== undefined && !/^[0-9a-f]{64}$/.test(known)) {
-    throw usage("--readmit: must contain only a password that 'fleetctl device enroll' generated");
+    throw inputError("--readmit: must contain only a password that 'fleetctl device enroll' generated");
   }
   const { folder, result: { plan, password, existed } } = await commitChange(
     dir,
@@ -175,7 +177,7 @@ async function keyLogin(
   }
   const token = writtenSecret(await world.readInput(zitadelTokenFile)).trim();
   // The runtime's error for an invalid header would quote the token.
-  if (!/^[\w.~+/=-]+$/.test(token)) throw usage("--zitadel-token-file: must contain only a personal access token");
+  if (!/^[\w.~+/=-]+$/.test(token)) throw inputError("--zitadel-token-file: must contain only a personal access token");
   out.write(KEY_FILE, await enrollInZitadel({ issuer, projectId, token, deviceId, newKey }, world.signal));
   return { flags, steps: [] };
 }
@@ -213,4 +215,24 @@ function savedKey(out: Folder, file: string, deviceId: string): ServiceKey | nul
   }
   if (key.userId !== deviceId) throw out.unusable(file, `it belongs to user ${key.userId}, not ${deviceId}`);
   return key;
+}
+
+// A device's key for an OpenID issuer that does not hand out keys, as Zitadel does.
+
+/** In the format that the agent reads. */
+export function newKeyFile(deviceId: string): string {
+  const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 2_048 });
+  // Keycloak derives this ID from an uploaded certificate, and knows the key by no other.
+  const keyId = createHash("sha256").update(publicKey.export({ type: "spki", format: "der" })).digest("base64url");
+  const key = privateKey.export({ type: "pkcs8", format: "pem" });
+  return `${JSON.stringify({ userId: deviceId, keyId, key }, null, 2)}\n`;
+}
+
+/** The public key in both forms that issuers ask for. */
+async function publicKeyFiles(
+  { keyId, privateKey, userId }: ServiceKey,
+): Promise<{ readonly certificate: string; readonly keySet: string }> {
+  const pem = String(privateKey.export({ type: "pkcs8", format: "pem" }));
+  const key = { ...createPublicKey(pem).export({ format: "jwk" }), kid: keyId, use: "sig", alg: "RS256" };
+  return { certificate: await selfSigned(pem, userId), keySet: `${JSON.stringify({ keys: [key] }, null, 2)}\n` };
 }

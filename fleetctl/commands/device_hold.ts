@@ -6,23 +6,23 @@
 import type { Command } from "commander";
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
+import { reasonText } from "../../contracts/device.ts";
 import { type Device, DEVICE_ID_LABEL, type DeviceSpec } from "../../contracts/device_resource.ts";
-import { reasonText } from "../../contracts/hold.ts";
 import { isTerminalSystemPhase } from "../../contracts/system_upgrade.ts";
-import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { activeHolds, holdText } from "../../fleet/devices/holds.ts";
+import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceStore, SpecMembers } from "../../fleet/resource_store.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
-import { EXIT, type ExitCode } from "../errors.ts";
-import { note } from "../render/terminal.ts";
 import { checked, checkedName } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
-import { notFound } from "./listing.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { notFound } from "./listing.ts";
 
 const HOLD_HELP = `
 Examples:

@@ -9,15 +9,16 @@ import { labels as labelsFormat } from "../../contracts/formats.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { labelPairs, type Labels } from "../../fleet/kind.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import type { ResourceOf, ResourceStore } from "../../fleet/resource_store.ts";
-import { EXIT, type ExitCode } from "../errors.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import { inputError } from "../../lib/program.ts";
 import { checked, kindArgument, selectedTargetOf, type Selection, selectorOption, type Target } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
 import { conflictError } from "../changes/plan.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
-import { findResources, isSelected, notFound } from "./listing.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { findResources, isSelected, notFound } from "./listing.ts";
 
 const HELP = `
 Examples:
@@ -117,7 +118,7 @@ function relabeled(resource: Resource, { edits, overwrite }: LabelOptions): Reso
     return sameJson(labels, metadata.labels ?? {}) ? resource : { ...resource, metadata: { ...metadata, labels } };
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
-    throw new FleetError(`Cannot label ${qualifiedName(kind, metadata.name)}: ${error.message}`, { code: "E_USAGE" });
+    throw inputError(`Cannot label ${qualifiedName(kind, metadata.name)}: ${error.message}`);
   }
 }
 

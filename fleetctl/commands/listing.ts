@@ -6,26 +6,23 @@
 import type { Device } from "../../contracts/device_resource.ts";
 import { labelsMatch } from "../../contracts/placement.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { Column } from "../../fleet/display/blocks.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
+import type { Column } from "../../fleet/display/blocks.ts";
 import { type Labels, LABELS_COLUMN, type ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
 import { getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
+import { type DevicesOptions, suggestion, type TableOptions, type Target } from "../arguments.ts";
+import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render/output.ts";
 import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type DevicesOptions, suggestion, type TableOptions, type Target } from "../arguments.ts";
 import type { CommandContext } from "../runner.ts";
 
 /** A resource that is not in the store matches only the empty selector. */
 export function isSelected(resource: Pick<Device, "metadata"> | undefined, selector: Labels): boolean {
   return labelsMatch({ matchLabels: selector }, resource?.metadata.labels ?? {});
-}
-
-export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R[]): Map<string, R> {
-  return new Map(resources.map((resource) => [resource.metadata.name, resource]));
 }
 
 /** Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones */

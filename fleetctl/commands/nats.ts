@@ -4,17 +4,35 @@
  * @module
  */
 import type { Command } from "commander";
-import { BUCKET_SPECS } from "../../contracts/buckets.ts";
+import { join } from "node:path";
+import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../../contracts/limits.ts";
+import { RESOURCE_KINDS } from "../../contracts/resource.ts";
+import { readActiveStore, storeName } from "../../fleet/access/open_store.ts";
+import { recordRestore } from "../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../lib/bus/bus_core.ts";
+import { EncryptionKey } from "../../lib/bus/callout_keys.ts";
+import { connectBus } from "../../lib/bus/connect.ts";
+import { NatsBus } from "../../lib/bus/nats_bus.ts";
+import { endRestoreHold, restoreHoldSince } from "../../lib/bus/restore_hold.ts";
+import { certificateExpiryMs } from "../../lib/bus/server_certificate.ts";
+import { withDeadline } from "../../lib/deadline.ts";
 import { printable } from "../../lib/printable.ts";
-import { backUp, restore, type RestoreOptions } from "../nats/backup.ts";
+import { addChangeOptions, type ChangeOptions, readFleet } from "../changes/confirm.ts";
+import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import { parseServers } from "../connection/settings.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { backUp, requireWholeData, restore, type RestoreOptions } from "../nats/backup.ts";
+import { expiryWarnings } from "../nats/certificates.ts";
+import { checkServer, type Login } from "../nats/check_server.ts";
+import { CA_FILE, readPlan, savedSecrets, seedFile } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
-import { note, type Terminal } from "../render/terminal.ts";
-import { addChangeOptions } from "../changes/confirm.ts";
-import { addCheck } from "./nats_check.ts";
-import { addInit, INIT_HELP } from "./nats_init.ts";
-import { resumeCommand } from "./nats_resume.ts";
-import type { CommandRunner } from "../runner.ts";
+import { serverUrls } from "../nats/plan.ts";
+import { serverConfig } from "../nats/server_config.ts";
+import { note, type Terminal, withProgress } from "../render/terminal.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 
 const BACKUP_HELP = `
 Examples:
@@ -76,4 +94,98 @@ If you have restored the control plane's folder too, also repeat:
   - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.
   - Revocations and removals: revoked devices and removed administrators can log in again.
 `);
+}
+
+const CHECK_HELP = `
+Examples:
+  fleetctl nats check --dir fleet
+
+Exits with 1 if a server differs, or 5 if one is unreachable.`;
+
+function addCheck(nats: Command, runner: CommandRunner): void {
+  nats.command("check").description("show where the running servers differ from that configuration")
+    .addOption(folderOption()).addHelpText("after", CHECK_HELP)
+    .action((_options, command) => runner.standalone(checkCommand, command.optsWithGlobals()));
+}
+
+interface CheckOptions {
+  readonly dir: string;
+  readonly server?: readonly string[];
+  readonly caFile?: string;
+  readonly timeout?: number;
+}
+
+async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
+  const folder = new Folder(options.dir);
+  const plan = readPlan(folder);
+  // The servers of a cluster differ only in settings that are not compared.
+  const want = serverConfig(plan, savedSecrets(folder, plan), 0);
+  const encryptionKey = new EncryptionKey(folder.read(seedFile("encryption")) ?? "");
+  const tls = { caFile: options.caFile ?? join(folder.path, CA_FILE) };
+  const bounds = options.timeout === undefined ? {} : { connectTimeoutMs: options.timeout * 1_000 };
+  const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
+  let exitCode: ExitCode = EXIT.ok;
+  for (const url of options.server ? parseServers(options.server, "--server").servers : serverUrls(plan)) {
+    const connect = (login: Login) =>
+      connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
+    let lines: string[];
+    try {
+      lines = await withProgress(terminal, `checking ${url}`, () => checkServer({ want, encryptionKey, connect }));
+      if (lines.length > 0 && exitCode === EXIT.ok) exitCode = EXIT.error;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      lines = [errorText(error)];
+      exitCode = EXIT.unreachable;
+    }
+    for (const line of lines.length === 0 ? ["no differences"] : lines) {
+      await terminal.out(`${url}: ${printable(line)}\n`);
+    }
+    // Also after a failed login, which an expired certificate explains.
+    const endMs = await withDeadline(timeoutMs, "read the certificate", (signal) => certificateExpiryMs(url, signal))
+      .catch(() => undefined);
+    for (const warning of expiryWarnings(endMs, Date.now())) await note(terminal, `${url}: ${warning}`);
+  }
+  return exitCode;
+}
+
+async function resumeCommand(
+  core: BusCore,
+  options: ChangeOptions,
+  runner: CommandRunner,
+): Promise<void> {
+  const { terminal } = runner.world;
+  await requireWholeData(core, "resume");
+  const restoredAt = await restoreHoldSince(core);
+  if (restoredAt === undefined) return await terminal.out("The operators are not on hold\n");
+  await reviewTakeover("Resume", options, terminal, () => preview(restoredAt, runner));
+  if (options.dryRun) return await terminal.out("The operators stay on hold (dry run)\n");
+  try {
+    const bus = new NatsBus(core);
+    // Schedules in a cluster were not restored, and still know their ticks.
+    const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
+    if (isEmbedded) await recordRestore(await bus.bucket(BUCKETS.taskHistory), restoredAt);
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    await note(terminal, `warning: a schedule may repeat a tick from before the restore: ${errorText(error)}`);
+  }
+  await endRestoreHold(core);
+  await terminal.out("The operators resume within seconds\n");
+}
+
+async function preview(restoredAt: string, { settings, world }: CommandRunner) {
+  const { signal, terminal } = world;
+  if (settings === undefined) throw new Error("The preview needs the settings of a connection");
+  // The operator leaves the devices of an unreadable resource alone.
+  const fleet = await world.openFleet(settings, () => {});
+  try {
+    if (fleet.isStoreUnused) {
+      const problem = `the fleet is in ${storeName(fleet.activeStore ?? {})}; --namespace selects the store`;
+      throw new FleetError(problem, { code: "E_STATE" });
+    }
+    const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
+    const deleted = await deletedDeployments(fleet.store, signal);
+    return await previewTakeover(fleet, { before: [], after, deleted, restoredAt });
+  } finally {
+    await fleet.close();
+  }
 }

@@ -5,14 +5,13 @@
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
-import { FleetError, isFleetError } from "../../contracts/errors.ts";
+import { isFleetError } from "../../contracts/errors.ts";
 import { kebab } from "../../fleet/display/format.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { inputError } from "../../lib/program.ts";
 import { collect } from "../arguments.ts";
-import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { note } from "../render/terminal.ts";
 import {
   certificateProblem,
   type CertifiedKey,
@@ -26,6 +25,8 @@ import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange, previewChange } from "../nats/folder_change.ts";
 import { lockouts, type Served, servedBy } from "../nats/lockouts.ts";
 import { DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../nats/plan.ts";
+import { note } from "../render/terminal.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
 
 export const INIT_HELP = `
 Examples:
@@ -44,8 +45,6 @@ interface InitOptions extends Partial<Plan> {
   readonly allowLockout?: boolean;
   readonly dryRun?: boolean;
 }
-
-const usage = (message: string) => new FleetError(message, { code: "E_USAGE" });
 
 export function folderOption(): Option {
   return new Option("--dir <folder>", "the control plane's files").default(DEFAULT_FOLDER);
@@ -109,7 +108,7 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   const plan = await planOf(folder, options, before);
   if (site.pair !== undefined) {
     const problem = await certificateProblem(site.pair, plan.host, nowMs);
-    if (problem !== null) throw usage(`--tls-cert: ${problem}`);
+    if (problem !== null) throw inputError(`--tls-cert: ${problem}`);
     folder.write(SITE_TLS.key, site.pair.key);
     folder.write(SITE_TLS.cert, site.pair.cert);
   }
@@ -118,7 +117,7 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   const after = servedBy(folder);
   const problems = await lockouts(before, after);
   if (problems.length > 0 && !options.allowLockout) {
-    throw usage(`Cannot change ${folder.path} without --allow-lockout: ${problems.join("; ")}`);
+    throw inputError(`Cannot change ${folder.path} without --allow-lockout: ${problems.join("; ")}`);
   }
   const kept = await coveredHosts(after.chain, before.hosts.filter((host) => plan.earlierHosts?.includes(host)));
   const removed = before.admins.filter((name) => !plan.admin.includes(name));
@@ -143,7 +142,7 @@ function isBackupDue(folder: Folder, before: Served, after: Served): boolean {
 async function planOf(folder: Folder, options: InitOptions, served: Served): Promise<Plan> {
   const before = folder.json(PLAN_FILE, planDecoder);
   if (before === null && options.host === undefined) {
-    throw usage("--host is required the first time: the name or address at which devices reach the server");
+    throw inputError("--host is required the first time: the name or address at which devices reach the server");
   }
   const merged = { ...PLAN_DEFAULTS, targetDir: folder.path, ...withoutOtherIssuer(before, options), ...options };
   const generated = folder.read(`${serverName(0)}/node-cert.pem`) ?? "";
@@ -156,7 +155,7 @@ async function planOf(folder: Folder, options: InitOptions, served: Served): Pro
     return planDecoder({ ...merged, ...paths, earlierHosts: earlierHosts.length > 0 ? earlierHosts : undefined }, "");
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    throw usage(error.message.replace(/^(\w+)(?:\[\d+\])?/, (_all, field) => `--${kebab(field)}`));
+    throw inputError(error.message.replace(/^(\w+)(?:\[\d+\])?/, (_all, field) => `--${kebab(field)}`));
   }
 }
 
@@ -177,9 +176,9 @@ async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: Fleetct
   const read = async (file: string) => writtenText(await world.readInput(file));
   // Only the certificates: this file goes to every device, and the source may also hold a key.
   const ca = tlsCa === undefined ? undefined : certificatesIn(await read(tlsCa)).join("");
-  if (ca === "") throw usage(`--tls-ca: ${tlsCa} contains no PEM certificate`);
+  if (ca === "") throw inputError(`--tls-ca: ${tlsCa} contains no PEM certificate`);
   const authority = ca === undefined ? {} : { ca };
   if (tlsCert === undefined && tlsKey === undefined) return authority;
-  if (tlsCert === undefined || tlsKey === undefined) throw usage("--tls-cert and --tls-key must be used together");
+  if (tlsCert === undefined || tlsKey === undefined) throw inputError("--tls-cert and --tls-key must be used together");
   return { ...authority, pair: { cert: await read(tlsCert), key: await read(tlsKey) } };
 }

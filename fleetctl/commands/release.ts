@@ -1,25 +1,36 @@
 /**
- * `fleetctl release pause`, `resume`, `retry` and `devices`
+ * `fleetctl release status`, `proceed`, `pause`, `resume`, `retry` and `devices`
  *
  * @module
  */
 import type { Command } from "commander";
 import type { AgentRelease, AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { devicesInPhase, RELEASE_PHASE_NAMES, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
+import { FleetError } from "../../contracts/errors.ts";
 import { counted } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { devicesInPhase, RELEASE_PHASE_NAMES, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
+import { describeProgress, pendingCount, releaseProgress } from "../../fleet/releases/kind.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
+import {
+  addDevicesCommand,
+  checkedName,
+  type DevicesOptions,
+  outputOption,
+  type OutputOptions,
+  targetOf,
+} from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewChange } from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
 import { retryOnConflict, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
-import { listEnvelope } from "../render/output.ts";
+import { renderDescription } from "../render/description.ts";
+import { listEnvelope, yamlStream } from "../render/output.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { addDevicesCommand, type DevicesOptions, targetOf } from "../arguments.ts";
-import { notFound, printTargets } from "./listing.ts";
-import { addReleaseHistory } from "./history.ts";
-import { addRolloutCommands } from "./release_rollout.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { addReleaseHistory } from "./history.ts";
+import { notFound, printTargets } from "./listing.ts";
 
 const HELP = `
 Examples:
@@ -162,5 +173,80 @@ async function releaseDevicesCommand(options: DevicesOptions, context: CommandCo
     envelope: listEnvelope("Device"),
     item: ({ device }) => device,
     columns: releaseDeviceColumns(name),
+  });
+}
+
+const KIND = "AgentRelease";
+
+const STATUS_HELP = `
+Exits with 0 if every target runs the version, ${EXIT.blocked} if the release needs attention, and ${EXIT.unfinished} while
+it is rolling out. To wait for the result, use 'fleetctl wait'.
+
+Examples:
+  fleetctl release status agent-1-5`;
+
+const PROCEED_HELP = `
+It accepts the current hold only: the other canaries must still pass, and new failures apply the
+brake again. It retries no failed device, and ends no pause.
+
+Examples:
+  fleetctl release proceed agent-1-5 --dry-run  show what you would accept
+  fleetctl release proceed agent-1-5`;
+
+function addRolloutCommands(release: Command, runner: CommandRunner): void {
+  const named = (command: string) =>
+    release.command(command).argument("<name>", "release name", (name) => checkedName(release, KIND, name));
+  named("status").description("show a release's progress; the exit code says whether it is done")
+    .addOption(outputOption(["table", "json", "yaml"]))
+    .addHelpText("after", STATUS_HELP)
+    .action((name: string, options: OutputOptions) => runner.connected(statusCommand, { ...options, name }));
+  addChangeOptions(named("proceed")).description("continue a release that a canary or the brake holds")
+    .addHelpText("after", PROCEED_HELP)
+    .action((name: string, options: ChangeOptions) => runner.connected(proceedCommand, { ...options, name }));
+}
+
+async function statusCommand(
+  { name, output }: OutputOptions & { readonly name: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const release = await fleet.store.get(KIND, name);
+  if (release === null) return await notFound(KIND, name, context);
+  const description = describeProgress(release);
+  const document = { ...description.data, advice: description.advice };
+  if (output === "table") await terminal.out(renderDescription(description, terminal.paint));
+  else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
+  return { done: EXIT.ok, blocked: EXIT.blocked, unfinished: EXIT.unfinished }[releaseProgress(release)];
+}
+
+async function proceedCommand(
+  { dryRun, name, yes }: ChangeOptions & { readonly name: string },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const report = (text: string) => terminal.out(`${qualifiedName(KIND, name)} ${text}\n`).then(() => EXIT.ok);
+  const seen = await store.get(KIND, name);
+  if (seen === null) return await notFound(KIND, name, context);
+  const paused = seen.spec.paused ? `; it is paused until you run: ${shell`fleetctl release resume ${name}`}` : "";
+  const hold = seen.status?.rollout?.hold;
+  if (seen.status === undefined || hold === undefined) return await report(`unchanged (not held)${paused}`);
+  const effect = `to ${counted(pendingCount(seen.status), "waiting device")}, although ${printable(hold.message)}`;
+  if (dryRun) return await report(`(dry run) would proceed ${effect}`);
+  if (!yes && terminal.canAsk && await terminal.confirm(`Proceed ${effect}?`) === false) {
+    throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
+  }
+  return await retryOnConflict("proceed with", store, KIND, name, async (release): Promise<ExitCode | "retry"> => {
+    if (release === null) return await notFound(KIND, name, context);
+    if (release.spec.acknowledgedHold !== hold.id) {
+      if (release.status?.rollout?.hold?.id !== hold.id) {
+        throw conflictError("proceed with", KIND, name, "its hold has changed");
+      }
+      const { resourceVersion } = release.metadata;
+      const written = await writeOnce(() =>
+        store.changeSpec(KIND, name, { acknowledgedHold: hold.id }, resourceVersion)
+      );
+      if (written === "unknown" || !written.ok) return "retry";
+    }
+    return await report(`proceeds ${effect}${paused}`);
   });
 }

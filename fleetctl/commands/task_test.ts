@@ -4,6 +4,8 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import type { TaskRunSpec, TaskRunStatus } from "../../contracts/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
+import { assertGolden } from "../../testing/assert/golden.ts";
+import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import {
   ago,
   FLEET_NOW_MS,
@@ -11,17 +13,14 @@ import {
   sampleDeviceStatus,
   sampleHeartbeat,
 } from "../../testing/fleetctl/memory_fleet.ts";
-import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
-import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
-import { runSpec } from "../../testing/samples/task_samples.ts";
-import { assertGolden } from "../../testing/assert/golden.ts";
 import { historyRecord } from "../../testing/samples/task_documents.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import { FIRST_HEARTBEAT, systemStatus } from "../../testing/scripted/scripted_system.ts";
 import { previewRun } from "../changes/task_preview.ts";
 import { applyCommand, readManifests } from "./apply.ts";
 import { describeCommand } from "./describe.ts";
 import { getCommand } from "./get.ts";
-import { taskHistoryCommand, taskRunCommand } from "./task.ts";
-import { taskDevicesCommand } from "./task_devices.ts";
+import { taskDevicesCommand, taskHistoryCommand, taskRunCommand } from "./task.ts";
 
 const CAPABLE = ["https", "AptFullUpgradeV1"];
 const SPEC = runSpec({ targetSelector: { matchLabels: { site: "lab" } }, deadlineSeconds: 21_600 });

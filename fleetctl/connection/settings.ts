@@ -7,7 +7,7 @@
 import { dirname, resolve } from "node:path";
 import { type Decoded, list, object, optional, text } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/errors.ts";
 import {
   ARTIFACT_URL_MAX_CHARS,
   NATS_CONNECT_TIMEOUT_MS,
@@ -17,6 +17,7 @@ import {
 import { type ClusterAccess, defaultKubeconfigs, readKubeconfig } from "../../fleet/stores/kubernetes/kubeconfig.ts";
 import { type BusAuth, NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { readConfig } from "../../lib/config/read_config.ts";
+import { inputError } from "../../lib/program.ts";
 
 export const DEFAULT_SERVER = "nats://127.0.0.1:4222";
 
@@ -74,7 +75,7 @@ export async function resolveConnection(flags: ConnectionFlags, environment: Env
     try {
       (await Deno.open(path, { read: true })).close();
     } catch (error) {
-      throw new FleetError(`Cannot read ${path}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+      throw inputError(`Cannot read ${path}: ${errorText(error)}`, error);
     }
   }
   return { ...settings, ...defined({ cluster: await clusterOf(flags, environment, config) }) };
@@ -137,7 +138,7 @@ function serversOf(flags: ConnectionFlags, environment: Environment, config: Con
 export function parseServers(lists: readonly string[], from: string) {
   const servers = lists.flatMap((item) => item.split(/[\s,]+/)).filter(Boolean).map((item) => serverUrl(item, from));
   if (servers.length === 0 || servers.length > NATS_SERVERS_MAX) {
-    throw usageError(`${from}: expected 1 to ${NATS_SERVERS_MAX} servers, got ${servers.length}`);
+    throw inputError(`${from}: expected 1 to ${NATS_SERVERS_MAX} servers, got ${servers.length}`);
   }
   return { servers, serversFrom: from };
 }
@@ -146,14 +147,14 @@ export function parseServers(lists: readonly string[], from: string) {
 function serverUrl(server: string, from: string): string {
   const full = server.includes("://") ? server : `nats://${server}`;
   const url = URL.parse(full);
-  if (url === null) throw usageError(`${from}: expected a NATS URL such as ${DEFAULT_SERVER}`);
+  if (url === null) throw inputError(`${from}: expected a NATS URL such as ${DEFAULT_SERVER}`);
   if (url.username !== "" || url.password !== "") {
-    throw usageError(
+    throw inputError(
       `${from}: must not contain a user or password, which others could read; use --user and --password-file`,
     );
   }
   if (url.protocol === "nats:" || url.protocol === "tls:") return full;
-  throw usageError(`${from}: expected nats:// or tls://, got ${url.protocol}//`);
+  throw inputError(`${from}: expected nats:// or tls://, got ${url.protocol}//`);
 }
 
 /** Looks up a login setting in one place, along with the name it has there. */
@@ -165,17 +166,13 @@ function authOf(sources: readonly LoginSource[]): BusAuth {
   for (const source of sources) {
     const [secret, other] = SECRET_FIELDS.map((field) => ({ field, ...source(field) })).filter(({ value }) => value);
     if (secret?.value === undefined) continue;
-    if (other !== undefined) throw usageError(`${secret.name} and ${other.name} cannot be used together`);
+    if (other !== undefined) throw inputError(`${secret.name} and ${other.name} cannot be used together`);
     const file = secret.value;
     if (secret.field === "tokenFile") return { kind: "token", token: { file } };
     if (secret.field === "credentialsFile") return { kind: "credentials", credentials: { file } };
-    if (user?.value === undefined) throw usageError(`${secret.name} requires a user: add --user`);
+    if (user?.value === undefined) throw inputError(`${secret.name} requires a user: add --user`);
     return { kind: "password", user: user.value, password: { file } };
   }
-  if (user !== undefined) throw usageError(`${user.name} requires a password: add --password-file`);
+  if (user !== undefined) throw inputError(`${user.name} requires a password: add --password-file`);
   return { kind: "none" };
-}
-
-function usageError(message: string): FleetError {
-  return new FleetError(message, { code: "E_USAGE" });
 }

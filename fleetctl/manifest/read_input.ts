@@ -4,7 +4,8 @@
  * @module
  */
 import { join } from "node:path";
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { inputError } from "../../lib/program.ts";
 
 /**
  * Maximum size of one file that `fleetctl apply` reads, in bytes: ten thousand devices with their groups and labels.
@@ -29,9 +30,9 @@ export async function listInputs(name: string): Promise<string[]> {
     }
     if (found.length > 0) return found.sort();
   } catch (error) {
-    throw new FleetError(`Cannot read ${name}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+    throw inputError(`Cannot read ${name}: ${errorText(error)}`, error);
   }
-  throw new FleetError(`Cannot apply ${name}: the folder has no .yaml, .yml or .json file`, { code: "E_USAGE" });
+  throw inputError(`Cannot apply ${name}: the folder has no .yaml, .yml or .json file`);
 }
 
 /**
@@ -45,7 +46,7 @@ export async function readInput(file: string, maxBytes = MANIFEST_MAX_BYTES): Pr
     using opened = await Deno.open(file, { read: true });
     return await readBounded(opened, maxBytes);
   } catch (error) {
-    throw new FleetError(`Cannot read ${file}: ${errorText(error)}`, { code: "E_USAGE", cause: error });
+    throw inputError(`Cannot read ${file}: ${errorText(error)}`, error);
   }
 }
 

@@ -12,6 +12,7 @@ import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts"
 import { syncDirectory } from "../../lib/durable/fsync.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { inputError } from "../../lib/program.ts";
 
 /** New folders admit only their owner. The installer opens each to one service's group, which its files inherit. */
 const FOLDER_MODE = 0o700;
@@ -68,7 +69,7 @@ export class Folder {
   }
 
   unusable(name: string, problem: unknown): FleetError {
-    return new FleetError(`Cannot use ${join(this.path, name)}: ${errorText(problem)}`, { code: "E_USAGE" });
+    return inputError(`Cannot use ${join(this.path, name)}: ${errorText(problem)}`);
   }
 
   /** Replaces each file atomically and durably, in the order of the changes. */

@@ -9,7 +9,7 @@ import { errorText, FleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../lib/identity/identity_settings.ts";
 import { askIssuer, issuerEndpoint } from "../../lib/identity/issuer.ts";
-import { parseServiceKey } from "../../lib/identity/service_key.ts";
+import { parseServiceKey } from "../../lib/identity/token_request.ts";
 
 interface Enrollment {
   readonly issuer: string;

@@ -8,6 +8,7 @@
  * @module
  */
 import { FleetError, type RetryClass } from "../../contracts/errors.ts";
+import { errnoOf } from "../runtime.ts";
 
 /** Chunk of a streaming digest, in bytes: the fastest size measured that keeps the event loop free. */
 export const DIGEST_CHUNK_BYTES = 1_024 * 1_024;
@@ -132,20 +133,6 @@ export function errnoError(errno: string, action: string, cause?: unknown): Flee
     failureClass: ENVIRONMENT.has(errno) ? "environment" : "internal",
     cause,
   });
-}
-
-/**
- * The errno name of a runtime error, if it has one.
- *
- * @param error What was caught
- */
-export function errnoOf(error: unknown): string | undefined {
-  if (!(error instanceof Error)) return undefined;
-  // Deno reports EDQUOT only by its number on Linux.
-  if (("errno" in error && error.errno === -122) || /^[\w ]+\(os error 122\)/.test(error.message)) return "EDQUOT";
-  const code = "code" in error ? error.code : undefined;
-  if (code === "ERR_INVALID_ARG_VALUE") return "EINVAL";
-  return typeof code === "string" && /^E[A-Z0-9]+$/.test(code) ? code : undefined;
 }
 
 /**

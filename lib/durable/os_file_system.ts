@@ -8,12 +8,12 @@
  */
 import { constants } from "node:fs";
 import { readToEnd } from "../byte_io.ts";
+import { errnoOf } from "../runtime.ts";
 import {
   DIGEST_CHUNK_BYTES,
   type EntryInfo,
   type EntryKind,
   errnoError,
-  errnoOf,
   fileSystemError,
   type LinkedFileSystem,
   tooLargeError,

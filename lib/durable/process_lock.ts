@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { requireDeno } from "../runtime.ts";
-import { errnoError, errnoOf, fileSystemError } from "./file_system.ts";
+import { errnoOf, requireDeno } from "../runtime.ts";
+import { errnoError, fileSystemError } from "./file_system.ts";
 
 /** Maximum tries to lock a file that keeps being replaced between open and lock. */
 const LOCK_TRIES_MAX = 8;

@@ -1,24 +1,74 @@
 /**
- * Exchanges an assertion, signed with a service user's key, for an access token (RFC 7523).
+ * Reads the key file of a Zitadel service user, and exchanges an assertion signed with it for an access token (RFC
+ * 7523).
  *
  * @module
  */
 import { Buffer } from "node:buffer";
-import { sign } from "node:crypto";
-import { decodeBytes, integer, object, optional, text } from "../../contracts/codec.ts";
+import { createPrivateKey, type KeyObject, sign } from "node:crypto";
+import { decodeBytes, decodeError, integer, object, oneOf, optional, text } from "../../contracts/codec.ts";
 import { errorText, FleetError } from "../../contracts/errors.ts";
-import { detail } from "../../contracts/formats.ts";
+import { detail, shortText } from "../../contracts/formats.ts";
 import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/limits.ts";
+import { readSecretFile, SECRET_FILE_MAX_BYTES } from "../config/read_config.ts";
+import { parseWrittenJson } from "../config/written_text.ts";
 import { type IdentitySettings, tokenScopes } from "./identity_settings.ts";
 import {
   askIssuer,
   discoverEndpoint,
+  identityWord,
   ISSUER_RESPONSE_MAX_BYTES,
   issuerEndpoint,
   IssuerRefusal,
   type IssuerResponse,
 } from "./issuer.ts";
-import type { ServiceKey } from "./service_key.ts";
+
+export interface ServiceKey {
+  readonly userId: string;
+  readonly keyId: string;
+  readonly privateKey: KeyObject;
+  /** Null if it never expires. */
+  readonly expiresMs: number | null;
+}
+
+const keyFile = object({
+  /** An application's key file looks almost the same, but cannot log in. */
+  type: optional(oneOf(["serviceaccount"])),
+  userId: identityWord,
+  keyId: identityWord,
+  key: text({ what: "a PEM private key", maxChars: SECRET_FILE_MAX_BYTES }),
+  expirationDate: optional(shortText),
+});
+
+/** Zitadel writes a date in this year for a key without expiry. */
+const NEVER_MS = Date.UTC(9999, 0);
+
+/** @throws {FleetError} `E_DECODE`, which never quotes the key */
+export function parseServiceKey(json: string): ServiceKey {
+  const { expirationDate = "", key, keyId, userId } = keyFile(parseWrittenJson(json).value, "");
+  const expiresMs = Date.parse(expirationDate);
+  return {
+    userId,
+    keyId,
+    privateKey: rsaKey(key),
+    expiresMs: expiresMs > 0 && expiresMs < NEVER_MS ? expiresMs : null,
+  };
+}
+
+function rsaKey(pem: string): KeyObject {
+  try {
+    const key = createPrivateKey(pem);
+    if (key.asymmetricKeyType === "rsa") return key;
+  } catch {
+    // The runtime's message would not help.
+  }
+  throw decodeError("key", "is not an unencrypted RSA private key in PEM format");
+}
+
+/** @throws {FleetError} also if others than its owner and group can access the file */
+export async function readServiceKey(path: string): Promise<ServiceKey> {
+  return parseServiceKey(await readSecretFile(path));
+}
 
 export interface AccessToken {
   readonly value: string;

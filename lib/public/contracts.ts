@@ -54,7 +54,6 @@ export {
   version,
 } from "../../contracts/formats.ts";
 export * from "../../contracts/history.ts";
-export * from "../../contracts/hold.ts";
 export * from "../../contracts/limits.ts";
 export * from "../../contracts/managed_paths.ts";
 export * from "../../contracts/oci_artifact.ts";

@@ -7,7 +7,6 @@ export {
   type EntryInfo,
   type EntryKind,
   errnoError,
-  errnoOf,
   type FileSystem,
   fileSystemError,
   type LinkedFileSystem,
@@ -24,3 +23,4 @@ export {
   selectLink,
   type TempSuffix,
 } from "../durable/replace_file.ts";
+export { errnoOf } from "../runtime.ts";

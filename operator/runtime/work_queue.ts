@@ -7,9 +7,8 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { aborted, onAbort, pause } from "../../lib/async.ts";
+import { aborted, EventLoopSlice, onAbort, pause } from "../../lib/async.ts";
 import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
-import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
 
 /** Delay after a lost compare-and-set, in ms: enough for the watch to deliver the winner's write. */
 export const LOST_RACE_PAUSE_MS = 200;

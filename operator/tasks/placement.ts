@@ -21,7 +21,7 @@ import {
   type TargetCandidate,
   TargetCollector,
 } from "../../fleet/tasks/targets.ts";
-import { EventLoopSlice } from "../../lib/event_loop_slice.ts";
+import { EventLoopSlice } from "../../lib/async.ts";
 import { type DeviceRecord, holdDocument } from "../cache/fleet_cache.ts";
 import type { GroupAnswers } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";

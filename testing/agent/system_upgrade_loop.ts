@@ -4,7 +4,7 @@
  * @module
  */
 import { DEFAULT_BOUNDS } from "../../agent/config.ts";
-import { Blockers } from "../../agent/reporting/blockers.ts";
+import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
 import { SystemUpgrades } from "../../agent/upgrade/system_upgrades.ts";
 import { updaterClient, UpdaterMonitor } from "../../agent/upgrade/updater_client.ts";

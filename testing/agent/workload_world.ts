@@ -5,7 +5,7 @@
  */
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../agent/config.ts";
 import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
-import { Blockers } from "../../agent/reporting/blockers.ts";
+import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";

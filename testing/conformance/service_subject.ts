@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { ServiceManager } from "../../updater/agent_upgrade/ports.ts";
+import type { ServiceManager } from "../../updater/services/service_manager.ts";
 import type { ServiceProgram } from "../fakes/service_program.ts";
 
 /** A service manager with its one service, not running. */

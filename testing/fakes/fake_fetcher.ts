@@ -4,7 +4,7 @@
  * @module
  */
 import { FleetError } from "../../contracts/errors.ts";
-import type { Fetcher, FetchRequest } from "../../updater/agent_upgrade/ports.ts";
+import type { Fetcher, FetchRequest } from "../../lib/fetch/fetcher.ts";
 
 /** What is behind a URL: bytes, or the error that ends the fetch after them. */
 export interface FakeArtifact {

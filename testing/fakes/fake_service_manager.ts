@@ -7,8 +7,13 @@
  */
 import { SERVICE_START_TIMEOUT_MS } from "../../contracts/limits.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
-import type { ServiceManager, ServiceState, StartOutcome, StopOutcome } from "../../updater/agent_upgrade/ports.ts";
-import { SERVICE_RESTART_DELAY_MS } from "../../updater/services/service_manager.ts";
+import {
+  SERVICE_RESTART_DELAY_MS,
+  type ServiceManager,
+  type ServiceState,
+  type StartOutcome,
+  type StopOutcome,
+} from "../../updater/services/service_manager.ts";
 import type { ServiceProgram } from "./service_program.ts";
 
 /** Options of {@link FakeServiceManager}. */

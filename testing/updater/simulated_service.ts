@@ -6,7 +6,12 @@
 import { FleetError } from "../../contracts/errors.ts";
 import { EXIT_ENVIRONMENT } from "../../contracts/readiness.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import type { ServiceManager, ServiceState, StartOutcome, StopOutcome } from "../../updater/agent_upgrade/ports.ts";
+import type {
+  ServiceManager,
+  ServiceState,
+  StartOutcome,
+  StopOutcome,
+} from "../../updater/services/service_manager.ts";
 import type { Gate } from "./gated_file_system.ts";
 
 /** How an agent behaves when it is started. */

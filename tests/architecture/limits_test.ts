@@ -16,8 +16,8 @@ import {
   DRAIN_RECORD_TIMEOUT_MS,
   DRAIN_STATUS_TIMEOUT_MS,
 } from "../../agent/lifecycle/drain.ts";
-import { HEARTBEAT_MIN_GAP_MS } from "../../agent/reporting/heartbeat.ts";
 import { DRAIN_CLOSE_TIMEOUT_MS } from "../../agent/lifecycle/run_agent.ts";
+import { HEARTBEAT_MIN_GAP_MS } from "../../agent/reporting/heartbeat.ts";
 import {
   ARTIFACT_MAX_BYTES,
   DETAIL_MAX_CHARS,
@@ -79,7 +79,9 @@ import {
 import { EXEC_BUSY_PAUSE_MS, EXEC_BUSY_RETRY_MS } from "../../updater/agent_upgrade/probe.ts";
 import { REPAIR_LOOK_AGAIN_MS, REPAIR_UPDATER_WAIT_MS } from "../../updater/commands/repair.ts";
 import { UPDATER_SHUTDOWN_MS } from "../../updater/commands/serve.ts";
+import { REPAIR_TIMEOUT_MS } from "../../updater/commands/socket_client.ts";
 import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS } from "../../updater/config.ts";
+import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../updater/services/processes.ts";
 import { OUTPUT_GRACE_MS } from "../../updater/services/run_bounded.ts";
 import { SERVICE_RESTART_DELAY_MS } from "../../updater/services/service_manager.ts";
 import {
@@ -87,10 +89,8 @@ import {
   AGENT_OUTPUT_MAX_BYTES,
   OUTPUT_TAIL_BYTES,
 } from "../../updater/services/supervisor/agent_files.ts";
-import { KILL_GRACE_MS, PROCESS_POLL_MS } from "../../updater/services/supervisor/terminate.ts";
 import { SYSTEM_TOOL_OUTPUT_MAX_BYTES, SYSTEM_TOOL_TIMEOUT_MS } from "../../updater/services/systemd/system_tool.ts";
-import { REPAIR_TIMEOUT_MS } from "../../updater/commands/socket_client.ts";
-import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../updater/socket/connection.ts";
+import { SOCKET_LINGER_MS, SOCKET_WRITE_TIMEOUT_MS } from "../../updater/socket/request_server.ts";
 import { SOCKET_UPGRADE_WAITERS_MAX } from "../../updater/socket/server.ts";
 import { productNumbers } from "./product_numbers.ts";
 import { pure } from "../../testing/pure.ts";

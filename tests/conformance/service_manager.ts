@@ -5,15 +5,15 @@
  * @module
  */
 import { assert, assertEquals, assertGreaterOrEqual, assertNotEquals } from "@std/assert";
-import type { StartOutcome } from "../../updater/agent_upgrade/ports.ts";
-import type { ServiceProgram } from "../../testing/fakes/service_program.ts";
-import { waitUntil } from "../../testing/wait_until.ts";
 import {
   CALM,
   type ServiceSubject,
   type SubjectBounds,
   type SubjectFactory,
 } from "../../testing/conformance/service_subject.ts";
+import type { ServiceProgram } from "../../testing/fakes/service_program.ts";
+import { waitUntil } from "../../testing/wait_until.ts";
+import type { StartOutcome } from "../../updater/services/service_manager.ts";
 
 /** Long enough for a program to say its status first. */
 const SHORT_MS = 2_000;

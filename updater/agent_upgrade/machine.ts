@@ -21,6 +21,7 @@ import type { Fetcher } from "../../lib/fetch/fetcher.ts";
 import type { Logger } from "../../lib/log.ts";
 import { ROLLBACK_RETRY_MAX_MS, ROLLBACK_RETRY_MIN_MS, type UpdaterBounds } from "../config.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
+import type { ServiceManager } from "../services/service_manager.ts";
 import { prepareCandidate } from "./candidate.ts";
 import {
   differsOnlyInDetail,
@@ -31,7 +32,7 @@ import {
   statusOf,
   type UpdaterRecord,
 } from "./journal.ts";
-import type { Prober, ServiceManager } from "./ports.ts";
+import type { Prober } from "./probe.ts";
 import { type AgentEffect, type AgentEvent, recover, transition } from "./transitions.ts";
 import { judgeStart, judgeStop } from "./verdict.ts";
 

@@ -15,9 +15,18 @@ import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { agentCommand, type AgentSurroundings, executableProblem, newInvocationId } from "../services/agent_command.ts";
-import { lastLines, runBounded, type RunOutcome } from "../services/run_bounded.ts";
-import type { CandidateRunner, ProbeOutcome, Prober } from "./ports.ts";
+import { type CandidateRunner, lastLines, runBounded, type RunOutcome } from "../services/run_bounded.ts";
+import type { Failure } from "./journal.ts";
 import { boundedPostMortem } from "./verdict.ts";
+
+export type ProbeOutcome =
+  | { readonly kind: "passed" }
+  | { readonly kind: "failed" } & Required<Failure>;
+
+export interface Prober {
+  /** Runs `<path> --self-test`, bounded in time and output, and requires the compiled version. Never throws. */
+  probe(path: string, targetVersion: string, signal: AbortSignal): Promise<ProbeOutcome>;
+}
 
 /** How long to retry executing a candidate that is still open for writing, in ms: a fork can hold it briefly. */
 export const EXEC_BUSY_RETRY_MS = 1_000;

@@ -6,9 +6,9 @@
  */
 import type { AgentUpgradeAttempt } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
+import type { DeviceHold } from "../../contracts/device.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText } from "../../contracts/errors.ts";
-import type { DeviceHold } from "../../contracts/hold.ts";
 import { binaryPath, type ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { SystemUpgradeAttempt } from "../../contracts/system_upgrade.ts";
 import type { AttemptOutcome, UpdaterResponse, UpdaterState } from "../../contracts/updater_protocol.ts";

@@ -17,8 +17,8 @@ import {
 } from "../../contracts/limits.ts";
 import { ENVIRONMENT_STEPS, EXIT_ENVIRONMENT, readinessStepOf } from "../../contracts/readiness.ts";
 import { withLastLines } from "../machine/record_store.ts";
+import type { StartOutcome, StopOutcome } from "../services/service_manager.ts";
 import type { Failure } from "./journal.ts";
-import type { StartOutcome, StopOutcome } from "./ports.ts";
 import type { AgentEvent } from "./transitions.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;

@@ -7,7 +7,7 @@ import {
   STATUS_TEXT_MAX_CHARS,
 } from "../../contracts/limits.ts";
 import { EXIT_ENVIRONMENT, formatReadinessStatus } from "../../contracts/readiness.ts";
-import type { StartOutcome } from "./ports.ts";
+import type { StartOutcome } from "../services/service_manager.ts";
 import { boundedPostMortem, judgeStart, judgeStop } from "./verdict.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;

@@ -5,8 +5,8 @@
  * @module
  */
 import { decodeBytes } from "../../contracts/codec.ts";
+import { type DeviceHold, deviceHold } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import { type DeviceHold, deviceHold } from "../../contracts/hold.ts";
 import { CLOCK_EARLIEST_MS } from "../../contracts/limits.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";

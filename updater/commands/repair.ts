@@ -14,10 +14,11 @@ import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { installedBinaries } from "../agent_upgrade/binaries.ts";
 import { isRetrying } from "../agent_upgrade/journal.ts";
+import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
 import { journalCorruption, replaceCorruptJournal } from "../repair/replace_records.ts";
 import { askRepair, ifRunning } from "./socket_client.ts";
-import { EXIT_QUARANTINED, needsRoot, type OutputFormat, renderReport } from "./status.ts";
+import { EXIT_QUARANTINED, needsRoot, renderReport } from "./status.ts";
 
 /** Time that root has to start the updater during the repair of a corrupt journal, in ms. */
 export const REPAIR_UPDATER_WAIT_MS = 10 * 60_000;

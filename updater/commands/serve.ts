@@ -7,9 +7,10 @@
 import { BUILD_VERSION } from "../../contracts/build_info.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
-import type { ManagedPaths } from "../../contracts/managed_paths.ts";
+import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
 import { aborted, pause } from "../../lib/async.ts";
-import { systemClock, withDeadline } from "../../lib/deadline.ts";
+import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { artifactFetcher } from "../../lib/fetch/fetcher.ts";
@@ -17,24 +18,28 @@ import type { Logger } from "../../lib/log.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
-import { resolveAccounts } from "../accounts.ts";
 import { isActive, isQuarantined, JournalStore, type UpdaterRecord } from "../agent_upgrade/journal.ts";
 import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
-import type { ManagedService } from "../agent_upgrade/ports.ts";
 import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
-import type { UpdaterConfig } from "../config.ts";
+import { resolveAccounts, type UpdaterBounds, type UpdaterConfig } from "../config.ts";
 import { Mutex } from "../machine/mutex.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
 import { currentBootId } from "../services/processes.ts";
+import type { ManagedService } from "../services/service_manager.ts";
 import { openProcessService } from "../services/supervisor/process_service.ts";
 import { endTransientUnit, systemTool } from "../services/systemd/system_tool.ts";
 import { systemdService } from "../services/systemd/systemd_service.ts";
 import { PROBE_UNIT, transientRunner } from "../services/systemd/transient_runner.ts";
 import { serveUpdaterSocket } from "../socket/server.ts";
-import { aptContext, openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
-import { readPackageProblem, trialEnded } from "./takeover.ts";
+import { AptPackageManager } from "../system_upgrade/apt/apt_package_manager.ts";
+import { unitCommand } from "../system_upgrade/apt/unit_command.ts";
+import { LinuxHost } from "../system_upgrade/linux_host.ts";
+import type { StepContext } from "../system_upgrade/machine.ts";
+import { PiBootFallback } from "../system_upgrade/raspberry_pi/boot_fallback.ts";
+import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/system_upgrade_service.ts";
 import { readHold } from "./hold.ts";
+import { readPackageProblem, trialEnded } from "./takeover.ts";
 
 /**
  * Interval between checks of the journal's reserve, in ms: slots used on a full disk are recreated once there is room.
@@ -284,4 +289,39 @@ async function maintainStores(
 function thisBootId(): string | undefined {
   const fromUnit = Deno.env.get("FLEET_UPDATER_BOOT_ID") ?? "";
   return fromUnit === "" ? currentBootId() : kernelBootId(fromUnit);
+}
+
+const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
+
+/** The real adapters, for an updater under systemd. Null unless it runs as root and apt is installed. */
+async function aptContext(
+  options: {
+    readonly fs: FileSystem;
+    readonly paths: ManagedPaths;
+    readonly clock: Clock;
+    readonly log: Logger;
+    readonly bounds: UpdaterBounds;
+  },
+): Promise<StepContext | null> {
+  // An updater with --root is a test or a demo, and must not touch the machine's packages.
+  const isRooted = options.paths.stateDirectory !== managedPaths().stateDirectory;
+  if (isRooted || Deno.uid() !== 0) return null;
+  for (const program of PROGRAMS) if (await options.fs.stat(program) === null) return null;
+  const tool = systemTool(options.clock);
+  const command = unitCommand({ clock: options.clock, tool });
+  const host = new LinuxHost({ ...options, tool, command, deviceOf });
+  return {
+    packages: new AptPackageManager({ ...options, tool, command }),
+    host,
+    fallback: new PiBootFallback({ fs: options.fs, log: options.log, command, host }),
+  };
+}
+
+async function deviceOf(path: string): Promise<number | null> {
+  try {
+    return (await Deno.stat(path)).dev;
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound) return null;
+    throw error;
+  }
 }

@@ -13,10 +13,9 @@ import { printable, printableJsonLine } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { isRetrying } from "../agent_upgrade/journal.ts";
+import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
 import { askRepair, askState } from "./socket_client.ts";
-
-export type OutputFormat = "text" | "json";
 
 /** Exit code of `status`, `idle` and `repair` when root has something to repair, or may step in. */
 export const EXIT_QUARANTINED = 3;

@@ -11,11 +11,10 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
-import { resolveAccounts } from "../accounts.ts";
 import { isActive, JournalStore } from "../agent_upgrade/journal.ts";
-import { EXIT_ACTIVE } from "./idle.ts";
-import type { UpdaterConfig } from "../config.ts";
+import { resolveAccounts, type UpdaterConfig } from "../config.ts";
 import { LedgerStore } from "../system_upgrade/ledger.ts";
+import { EXIT_ACTIVE } from "./idle.ts";
 
 /** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */
 const TRIAL_POLL_MS = 500;

@@ -4,9 +4,9 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import type { DeviceHold } from "../../contracts/device.ts";
 import type { FailureClass } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { DeviceHold } from "../../contracts/hold.ts";
 import type { UpdaterErrorCode, UpdaterRefusal } from "../../contracts/updater_protocol.ts";
 
 /** Builds a refusal. Every class but `policy` is retryable. `field` names the offending field of the request. */

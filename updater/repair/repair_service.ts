@@ -41,8 +41,8 @@ import {
   type UpdaterRecord,
 } from "../agent_upgrade/journal.ts";
 import type { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
-import type { ServiceManager } from "../agent_upgrade/ports.ts";
 import { refuse } from "../machine/refusal.ts";
+import type { ServiceManager } from "../services/service_manager.ts";
 import { type RequestServer, type ResponseDocument, serveRequests } from "../socket/request_server.ts";
 import { standInAttempt } from "./replace_records.ts";
 

@@ -10,8 +10,7 @@ import { POST_MORTEM_LINE_MAX_CHARS, POST_MORTEM_LINES_MAX } from "../../contrac
 import { onAbort, pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { AgentCommand } from "./agent_command.ts";
-import { markedProcesses, sendSignal, signalGroup } from "./processes.ts";
-import { KILL_GRACE_MS } from "./supervisor/terminate.ts";
+import { KILL_GRACE_MS, markedProcesses, sendSignal, signalGroup } from "./processes.ts";
 
 /** How long to keep reading a process's output after it exits, in ms: a descendant may hold the pipe forever. */
 export const OUTPUT_GRACE_MS = 500;
@@ -154,3 +153,15 @@ export function outputLines(output: Uint8Array, linesMax = Number.MAX_SAFE_INTEG
 export function lastLines(output: Uint8Array): string[] {
   return outputLines(output, POST_MORTEM_LINES_MAX);
 }
+
+/**
+ * Runs a candidate to completion, as a child process or in a transient unit, and leaves no process behind.
+ *
+ * @throws The runtime's spawn error, or a `FleetError`: of class `environment` if the machine is at fault, with code
+ * `E_NOT_EXECUTABLE` if the candidate is
+ */
+export type CandidateRunner = (
+  path: string,
+  args: readonly string[],
+  bounds: { readonly timeoutMs: number; readonly signal: AbortSignal },
+) => Promise<RunOutcome>;

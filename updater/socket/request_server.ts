@@ -7,15 +7,19 @@
  *
  * @module
  */
-import { errorText, FleetError } from "../../contracts/errors.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { SOCKET_HANDLERS_MAX, SOCKET_MESSAGE_MAX_BYTES, SOCKET_READ_TIMEOUT_MS } from "../../contracts/limits.ts";
 import type { UpdaterErrorCode } from "../../contracts/updater_protocol.ts";
 import { onAbort, pause } from "../../lib/async.ts";
+import { type ByteReader, readToEnd, writeAll } from "../../lib/byte_io.ts";
 import { loweredBound } from "../../lib/config/bounds.ts";
-import { type Clock, systemClock } from "../../lib/deadline.ts";
+import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import { type ReadOutcome, readRequest, sendResponse } from "./connection.ts";
 
+/** Time a client has to read its response, in ms. */
+export const SOCKET_WRITE_TIMEOUT_MS = 10_000;
+/** How long to discard a client's remaining input after responding, so that it receives the response, in ms. */
+export const SOCKET_LINGER_MS = 1_000;
 /** Maximum number of refusals sent concurrently; further connections are simply closed. */
 export const SOCKET_REFUSALS_MAX = 32;
 /** Delay after a failed accept, in ms, so that a resource such as file descriptors can free up. */
@@ -25,7 +29,7 @@ export const UNIX_SOCKET_PATH_MAX_BYTES = 107;
 
 export type ResponseDocument = Readonly<Record<string, unknown>>;
 
-export interface RequestServerOptions extends UnixSocketPlace {
+interface RequestServerOptions extends UnixSocketPlace {
   /** Must bound its own time. The signal aborts when the server stops; a prompt answer is still sent. */
   readonly answer: (bytes: Uint8Array, signal: AbortSignal) => Promise<ResponseDocument>;
   readonly refuse: (code: UpdaterErrorCode, message: string) => ResponseDocument;
@@ -213,4 +217,69 @@ function listenUnix({ path, mode, gid }: UnixSocketPlace): Deno.UnixListener {
   } finally {
     Deno.umask(before);
   }
+}
+
+type ReadOutcome =
+  | { readonly kind: "request"; readonly bytes: Uint8Array }
+  | { readonly kind: "too-large" }
+  | { readonly kind: "late" }
+  /** The connection broke, so there is no one to answer. */
+  | { readonly kind: "gone" }
+  /** The server is stopping. */
+  | { readonly kind: "stopping" };
+
+interface ReadBounds {
+  /** From connect to half-close. */
+  readonly timeoutMs: number;
+  readonly maxBytes: number;
+  readonly clock: Clock;
+  readonly signal: AbortSignal;
+}
+
+const LATE = "E_REQUEST_TIMEOUT";
+
+/** Reads until the client half-closes. After `late` or `stopping`, a read is pending until the connection closes. */
+export async function readRequest(conn: ByteReader, bounds: ReadBounds): Promise<ReadOutcome> {
+  const { timeoutMs, maxBytes, clock, signal } = bounds;
+  try {
+    return await withDeadline(timeoutMs, "read a request", () => collect(conn, maxBytes), {
+      clock,
+      signal,
+      code: LATE,
+    });
+  } catch (error) {
+    return { kind: isFleetError(error, LATE) ? "late" : "stopping" };
+  }
+}
+
+async function collect(conn: ByteReader, maxBytes: number): Promise<ReadOutcome> {
+  try {
+    const bytes = await readToEnd(conn, maxBytes);
+    return bytes === null ? { kind: "too-large" } : { kind: "request", bytes };
+  } catch {
+    return { kind: "gone" };
+  }
+}
+
+/**
+ * Writes the response, half-closes, and briefly discards further input: closing a Unix socket with unread data would
+ * give the client an error instead of the end of the response. The caller closes the connection.
+ *
+ * @returns false if the client went away or did not read the response in time
+ */
+async function sendResponse(conn: Deno.UnixConn, bytes: Uint8Array, clock: Clock): Promise<boolean> {
+  try {
+    await withDeadline(SOCKET_WRITE_TIMEOUT_MS, "send a response", () => writeAll(conn, bytes), { clock });
+    await conn.closeWrite();
+  } catch {
+    return false;
+  }
+  // The response is delivered, whether or not the client closes its side.
+  await withDeadline(SOCKET_LINGER_MS, "drain the connection", () => drain(conn), { clock }).catch(() => {});
+  return true;
+}
+
+async function drain(conn: Deno.Conn): Promise<void> {
+  const dropped = new Uint8Array(16 * 1_024);
+  while (await conn.read(dropped) !== null);
 }

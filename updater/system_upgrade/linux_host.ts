@@ -10,11 +10,10 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { REBOOT_RETRY_MS, REBOOT_RETRY_WINDOW_MS, type UpdaterBounds } from "../config.ts";
-import { PROCESS_POLL_MS } from "../services/supervisor/terminate.ts";
+import { PROCESS_POLL_MS } from "../services/processes.ts";
 import { isSystemStopping, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../services/systemd/system_tool.ts";
-import type { UnitCommand } from "./unit_command.ts";
 import { upgradeFailure } from "./ledger.ts";
-import type { StepResult, UpgradeHost } from "./ports.ts";
+import type { StepResult, UnitCommand, UpgradeHost } from "./ports.ts";
 import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 
 /** Timeout for a query of dpkg's state or the host, in ms. */

@@ -11,12 +11,11 @@ import { type PackageGroup, packageName } from "../../contracts/system_upgrade.t
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
-import { affectsBoot, kernelsIn } from "./kernel_packages.ts";
 import { type FailureReason, type Ledger, type LedgerStore, statusOfRun, upgradeFailure } from "./ledger.ts";
 import type { BootFallback, PackageManager, StepResult, UpgradeHost } from "./ports.ts";
-import { protectedRemovals } from "./protected_packages.ts";
 import { spaceProblem } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
+import { affectsBoot, kernelsIn, protectedRemovals } from "./upgrade_plan.ts";
 
 export interface StepContext {
   readonly packages: PackageManager;

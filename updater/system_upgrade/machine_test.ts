@@ -1,10 +1,10 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { errnoError } from "../../lib/durable/file_system.ts";
 import { NO_FALLBACK } from "../../testing/samples/ledger_samples.ts";
-import type { UpgradePlan } from "./apt/parse_output.ts";
 import { executeStep } from "./machine.ts";
 import type { BootFallback, PackageState } from "./ports.ts";
 import type { SystemEffect, SystemEvent } from "./transitions.ts";
+import type { UpgradePlan } from "./upgrade_plan.ts";
 
 const MIB = 1_024 * 1_024;
 const ATTEMPT = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import type { UpgradePlan } from "./apt/parse_output.ts";
 import type { UpgradeFailure } from "./ledger.ts";
 import type { Space } from "./space_rule.ts";
+import type { UpgradePlan } from "./upgrade_plan.ts";
 
 /** The adapter chooses a failure's reason, because only the adapter reads the output of other programs. */
 export type StepResult<T = unknown> =
@@ -91,3 +91,27 @@ export interface BootFallback {
   /** Goes back to the packages' own boot files, after completing any that were left half written. */
   release(signal: AbortSignal): Promise<void>;
 }
+
+export type CommandWords = readonly [program: string, ...args: string[]];
+
+export interface CommandEnd {
+  readonly command: string;
+  readonly exitCode?: number;
+  readonly signal?: string;
+  readonly timedOut?: boolean;
+  /** Whether the OOM killer hit the command or one of its children. */
+  readonly outOfMemory?: boolean;
+  /** False if systemd did not start the unit. */
+  readonly begun?: boolean;
+  readonly durationMs?: number;
+  /** Output lines, each truncated, oldest first. */
+  readonly lines: readonly string[];
+}
+
+export interface UnitCommandRun extends CommandEnd {
+  readonly stdout: string;
+  readonly succeeded: boolean;
+}
+
+/** Rejects only if the signal aborts. */
+export type UnitCommand = (words: CommandWords, timeoutMs: number, signal: AbortSignal) => Promise<UnitCommandRun>;

@@ -4,31 +4,23 @@
  *
  * @module
  */
+import type { DeviceHold } from "../../contracts/device.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { DeviceHold } from "../../contracts/hold.ts";
-import { type ManagedPaths, managedPaths } from "../../contracts/managed_paths.ts";
+import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import {
   APT_FULL_UPGRADE_V1,
   type SystemUpgradeAttempt,
   type SystemUpgradeStatus,
 } from "../../contracts/system_upgrade.ts";
 import type { UpdaterRefusal } from "../../contracts/updater_protocol.ts";
-import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import type { Logger } from "../../lib/log.ts";
-import type { UpdaterBounds } from "../config.ts";
 import type { Mutex } from "../machine/mutex.ts";
 import { refuse } from "../machine/refusal.ts";
-import { systemTool } from "../services/systemd/system_tool.ts";
 import { admitUpgrade } from "./admission.ts";
-import { AptPackageManager } from "./apt/apt_package_manager.ts";
-import { unitCommand } from "./unit_command.ts";
 import { isUpgrading, LedgerStore, statusOfRun } from "./ledger.ts";
-import { LinuxHost } from "./linux_host.ts";
 import { type StepContext, type SystemMachineOptions, SystemUpgradeMachine } from "./machine.ts";
-import { PiBootFallback } from "./raspberry_pi/boot_fallback.ts";
 import type { BootFacts } from "./transitions.ts";
 
 export type SystemUpgradeAnswer =
@@ -194,40 +186,5 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
     const message = isCorrupt ? "ledger corrupt: no system upgrades" : "ledger unusable: no system upgrades";
     log.error(message, { ledger: paths.ledger, error: problem, next });
     return disabled(refuse(isCorrupt ? "E_LEDGER_CORRUPT" : "E_INTERNAL", problem, "environment"), problem);
-  }
-}
-
-const PROGRAMS = ["/usr/bin/apt-get", "/usr/bin/dpkg", "/usr/bin/systemd-run", "/usr/bin/timeout"] as const;
-
-/** The real adapters, for an updater under systemd. Null unless it runs as root and apt is installed. */
-export async function aptContext(
-  options: {
-    readonly fs: FileSystem;
-    readonly paths: ManagedPaths;
-    readonly clock: Clock;
-    readonly log: Logger;
-    readonly bounds: UpdaterBounds;
-  },
-): Promise<StepContext | null> {
-  // An updater with --root is a test or a demo, and must not touch the machine's packages.
-  const isRooted = options.paths.stateDirectory !== managedPaths().stateDirectory;
-  if (isRooted || Deno.uid() !== 0) return null;
-  for (const program of PROGRAMS) if (await options.fs.stat(program) === null) return null;
-  const tool = systemTool(options.clock);
-  const command = unitCommand({ clock: options.clock, tool });
-  const host = new LinuxHost({ ...options, tool, command, deviceOf });
-  return {
-    packages: new AptPackageManager({ ...options, tool, command }),
-    host,
-    fallback: new PiBootFallback({ fs: options.fs, log: options.log, command, host }),
-  };
-}
-
-async function deviceOf(path: string): Promise<number | null> {
-  try {
-    return (await Deno.stat(path)).dev;
-  } catch (error) {
-    if (error instanceof Deno.errors.NotFound) return null;
-    throw error;
   }
 }

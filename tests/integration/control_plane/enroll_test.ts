@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { readServiceKey } from "../../../lib/identity/service_key.ts";
+import { readServiceKey } from "../../../lib/identity/token_request.ts";
 import { fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { addManagementApi, type ZitadelUser } from "../../../testing/servers/identity/management_api.ts";
 import { startSecuredPlane } from "../../../testing/servers/identity/secured_plane.ts";

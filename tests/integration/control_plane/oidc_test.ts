@@ -1,6 +1,6 @@
 import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/assert";
 import { createPublicKey, X509Certificate } from "node:crypto";
-import { readServiceKey } from "../../../lib/identity/service_key.ts";
+import { readServiceKey } from "../../../lib/identity/token_request.ts";
 import { loadCalloutConfig } from "../../../operator/callout/config.ts";
 import { fails, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";

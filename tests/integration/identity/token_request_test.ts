@@ -3,8 +3,7 @@ import { decodeJwt } from "jose";
 import { FleetError } from "../../../contracts/errors.ts";
 import { type IdentitySettings, zitadelRolesClaim } from "../../../lib/identity/identity_settings.ts";
 import { ISSUER_RESPONSE_MAX_BYTES, requestedWaitMs } from "../../../lib/identity/issuer.ts";
-import { parseServiceKey, readServiceKey } from "../../../lib/identity/service_key.ts";
-import { requestToken } from "../../../lib/identity/token_request.ts";
+import { parseServiceKey, readServiceKey, requestToken } from "../../../lib/identity/token_request.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
 

@@ -4,9 +4,9 @@ import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/lim
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import type { ProbeOutcome } from "../../../updater/agent_upgrade/ports.ts";
 import {
   EXEC_BUSY_PAUSE_MS,
+  type ProbeOutcome,
   selfTestProber,
   type SelfTestProberOptions,
 } from "../../../updater/agent_upgrade/probe.ts";

@@ -10,8 +10,11 @@ import { SAMPLE_RECORDS, sampleAttempt } from "../../../testing/samples/upgrade_
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { refuse } from "../../../updater/machine/refusal.ts";
-import { SOCKET_LINGER_MS } from "../../../updater/socket/connection.ts";
-import { SOCKET_REFUSALS_MAX, UNIX_SOCKET_PATH_MAX_BYTES } from "../../../updater/socket/request_server.ts";
+import {
+  SOCKET_LINGER_MS,
+  SOCKET_REFUSALS_MAX,
+  UNIX_SOCKET_PATH_MAX_BYTES,
+} from "../../../updater/socket/request_server.ts";
 import {
   serveUpdaterSocket,
   SOCKET_UPGRADE_WAITERS_MAX,

@@ -2,15 +2,9 @@ import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { JournalStore, type UpdaterRecord } from "../../../updater/agent_upgrade/journal.ts";
-import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
-import type { StartOutcome, StopOutcome } from "../../../updater/agent_upgrade/ports.ts";
-import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import {
   fetcherOf,
   PATHS,
@@ -20,6 +14,12 @@ import {
   setUpDisk,
 } from "../../../testing/updater/simulated_device.ts";
 import { type AgentBehaviour, agentBinary, SimulatedService } from "../../../testing/updater/simulated_service.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { JournalStore, type UpdaterRecord } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { type RepairResponse, RepairService } from "../../../updater/repair/repair_service.ts";
+import type { StartOutcome, StopOutcome } from "../../../updater/services/service_manager.ts";
 
 /** A previous agent that never gets READY. */
 const SCENARIO: Scenario = { name: "repair", candidate: "exits-1", previous: "never-ready", ends: "failed" };

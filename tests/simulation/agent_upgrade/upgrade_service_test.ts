@@ -4,6 +4,7 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import { binaryPath } from "../../../contracts/managed_paths.ts";
 import type { UpdaterResponse } from "../../../contracts/updater_protocol.ts";
 import { replaceFile, selectLink } from "../../../lib/durable/replace_file.ts";
+import type { Fetcher } from "../../../lib/fetch/fetcher.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
@@ -13,7 +14,6 @@ import { agentBinary, type AgentProcess, SimulatedService } from "../../../testi
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { JOURNAL_HISTORY_MAX, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
 import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
-import type { Fetcher } from "../../../updater/agent_upgrade/ports.ts";
 import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
 import { Mutex } from "../../../updater/machine/mutex.ts";
 import { NO_SYSTEM_UPGRADES } from "../../../updater/system_upgrade/system_upgrade_service.ts";

@@ -1,20 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
-import type { DeviceHold } from "../../../contracts/hold.ts";
+import type { DeviceHold } from "../../../contracts/device.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../../contracts/limits.ts";
 import { type UpdaterResponse, updaterResponse } from "../../../contracts/updater_protocol.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { exchange } from "../../../lib/unix_exchange.ts";
-import { isActive, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
-import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
-import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
-import { Mutex } from "../../../updater/machine/mutex.ts";
-import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
-import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
-import { openSystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
-import { FIRST_BOOT, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
+import { FIRST_BOOT, NO_FALLBACK, runUid, sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
 import { sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
-import { waitUntil } from "../../../testing/wait_until.ts";
 import { SCENARIOS } from "../../../testing/updater/scenarios.ts";
 import {
   fastClock,
@@ -25,6 +17,14 @@ import {
   setUpDisk,
 } from "../../../testing/updater/simulated_device.ts";
 import { SimulatedService } from "../../../testing/updater/simulated_service.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
+import { isActive, JournalStore } from "../../../updater/agent_upgrade/journal.ts";
+import { AgentUpgradeMachine } from "../../../updater/agent_upgrade/machine.ts";
+import { UpgradeService } from "../../../updater/agent_upgrade/upgrade_service.ts";
+import { Mutex } from "../../../updater/machine/mutex.ts";
+import { serveUpdaterSocket } from "../../../updater/socket/server.ts";
+import type { StepResult } from "../../../updater/system_upgrade/ports.ts";
+import { openSystemUpgrades } from "../../../updater/system_upgrade/system_upgrade_service.ts";
 
 /** An updater behind its real socket, whose upgrade of the system waits until a test lets it continue. */
 async function withUpdater(

@@ -17,15 +17,22 @@ import { loweredBound } from "../../../lib/config/bounds.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
 import { agentCommand, type AgentSurroundings, newInvocationId } from "../agent_command.ts";
-import { currentBootId } from "../processes.ts";
-import { SERVICE_RESTART_DELAY_MS, type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_manager.ts";
+import { currentBootId, terminate, type Termination } from "../processes.ts";
+import {
+  type ManagedService,
+  SERVICE_RESTART_DELAY_MS,
+  type ServiceBounds,
+  type ServiceState,
+  type ServiceTimes,
+  serviceTimes,
+  type StartOutcome,
+  type StopOutcome,
+} from "../service_manager.ts";
 import { AgentOutput, ProcessRecordFile } from "./agent_files.ts";
 import { adoptAgent, AgentRun, spawnAgent } from "./agent_process.ts";
 import { NotifyInbox } from "./notify_inbox.ts";
 import { Supervision } from "./supervision.ts";
-import { terminate, type Termination } from "./terminate.ts";
 
 /** Interval between checks of the agent output's size, in ms. */
 const AGENT_OUTPUT_CHECK_MS = 1_000;

@@ -9,11 +9,11 @@ import { errorText } from "../../../contracts/errors.ts";
 import { onAbort, pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { StartOutcome } from "../../agent_upgrade/ports.ts";
+import type { Termination } from "../processes.ts";
 import { lastLines } from "../run_bounded.ts";
+import type { StartOutcome } from "../service_manager.ts";
 import { EXIT_EXEC } from "../systemd/unit_properties.ts";
 import { type AgentRun, type ProcessExit, SpawnError } from "./agent_process.ts";
-import type { Termination } from "./terminate.ts";
 
 interface SupervisionContext {
   /** Starts the currently selected binary. @throws {SpawnError} */

@@ -5,7 +5,7 @@
  */
 import { constants } from "node:os";
 import { defined } from "../../../contracts/defined.ts";
-import type { StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
+import type { StartOutcome, StopOutcome } from "../service_manager.ts";
 import { isSetupExit, type UnitProperties } from "./unit_properties.ts";
 
 type Failed = Extract<StartOutcome, { kind: "failed" }>;

@@ -14,10 +14,17 @@ import { POST_MORTEM_LINES_MAX } from "../../../contracts/limits.ts";
 import { pause } from "../../../lib/async.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { ManagedService, ServiceState, StartOutcome, StopOutcome } from "../../agent_upgrade/ports.ts";
+import { PROCESS_POLL_MS } from "../processes.ts";
 import { lastLines } from "../run_bounded.ts";
-import { type ServiceBounds, type ServiceTimes, serviceTimes } from "../service_manager.ts";
-import { PROCESS_POLL_MS } from "../supervisor/terminate.ts";
+import {
+  type ManagedService,
+  type ServiceBounds,
+  type ServiceState,
+  type ServiceTimes,
+  serviceTimes,
+  type StartOutcome,
+  type StopOutcome,
+} from "../service_manager.ts";
 import { type JobEnd, jobEndOf, startOutcomeOf, stopOutcomeOf } from "./job_outcome.ts";
 import {
   isSystemStopping,

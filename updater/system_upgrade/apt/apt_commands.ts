@@ -3,9 +3,8 @@
  *
  * @module
  */
-import { PROTECTED_REGEXP } from "../protected_packages.ts";
-
-export type CommandWords = readonly [program: string, ...args: string[]];
+import type { CommandWords } from "../ports.ts";
+import { PROTECTED_REGEXP } from "../upgrade_plan.ts";
 
 /** No prompts, and output in the locale that the parsers expect. */
 export const APT_ENVIRONMENT: Readonly<Record<string, string>> = {

@@ -1,11 +1,12 @@
 import { assert, assertEquals } from "@std/assert";
+import type { CommandWords } from "../ports.ts";
+import { parseKernels, removableKernels } from "../upgrade_plan.ts";
 import {
   APT_ENVIRONMENT,
   auditCommand,
   checkCommand,
   cleanCommand,
   commandName,
-  type CommandWords,
   configureCommand,
   downloadCommand,
   kernelsCommand,
@@ -18,7 +19,6 @@ import {
   upgradeCommand,
   writableCommand,
 } from "./apt_commands.ts";
-import { parseKernels, removableKernels } from "../kernel_packages.ts";
 import { parseSimulation } from "./parse_output.ts";
 
 const ALL: readonly CommandWords[] = [

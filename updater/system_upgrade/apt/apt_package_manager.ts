@@ -21,16 +21,23 @@ import {
   type UpdaterBounds,
 } from "../../config.ts";
 import { isSystemStopping, type SystemTool } from "../../services/systemd/system_tool.ts";
-import { oldKernels, parseKernels, removableKernels } from "../kernel_packages.ts";
 import { type UpgradeFailure, upgradeFailure, upgradeUnit } from "../ledger.ts";
 import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
-import type { PackageChange, PackageManager, PackageState, SimulatedUpgrade, StepResult } from "../ports.ts";
+import type {
+  CommandWords,
+  PackageChange,
+  PackageManager,
+  PackageState,
+  SimulatedUpgrade,
+  StepResult,
+  UnitCommand,
+} from "../ports.ts";
+import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "../upgrade_plan.ts";
 import {
   ARCHIVES,
   auditCommand,
   checkCommand,
   cleanCommand,
-  type CommandWords,
   configureCommand,
   downloadCommand,
   kernelsCommand,
@@ -45,15 +52,7 @@ import {
 } from "./apt_commands.ts";
 import { runChange } from "./change_unit.ts";
 import { type AptStep, type CommandFailure, failureOf, isWorthRepeating, onlyHooksFailed } from "./judge_failure.ts";
-import {
-  parseArchives,
-  parseAudit,
-  parseSimulation,
-  parseUnmet,
-  type PlannedArchive,
-  type UpgradePlan,
-} from "./parse_output.ts";
-import type { UnitCommand } from "../unit_command.ts";
+import { parseArchives, parseAudit, parseSimulation, parseUnmet, type PlannedArchive } from "./parse_output.ts";
 
 /** Timeout for a simulation, in ms: the slowest devices need a minute. */
 export const APT_SIMULATE_TIMEOUT_MS = 10 * 60_000;

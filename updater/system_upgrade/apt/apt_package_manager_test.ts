@@ -4,10 +4,9 @@ import { silentLogger } from "../../../lib/log.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { APT_FETCH_RETRY_MS, APT_LOCK_TIMEOUT_MS } from "../../config.ts";
-import type { PackageManager } from "../ports.ts";
-import { commandName, type CommandWords } from "./apt_commands.ts";
+import type { CommandWords, PackageManager, UnitCommandRun } from "../ports.ts";
+import { commandName } from "./apt_commands.ts";
 import { APT_FETCH_TRIES_MAX, AptPackageManager } from "./apt_package_manager.ts";
-import type { UnitCommandRun } from "../unit_command.ts";
 
 /** How a command of the test ends: its exit code, and what it prints. */
 type Answer = readonly [exitCode: number, output: string];

@@ -14,9 +14,9 @@ import { outputLines } from "../../services/run_bounded.ts";
 import { signalName } from "../../services/systemd/job_outcome.ts";
 import { SYSTEM_TOOL_TIMEOUT_MS, systemctl, type SystemTool } from "../../services/systemd/system_tool.ts";
 import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
-import { commandName, type CommandWords } from "./apt_commands.ts";
-import type { CommandEnd } from "./judge_failure.ts";
-import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "../unit_command.ts";
+import type { CommandEnd, CommandWords } from "../ports.ts";
+import { commandName } from "./apt_commands.ts";
+import { commonUnitArguments, UNIT_STARTS_MAX, UPGRADE_UNIT_POLL_MS } from "./unit_command.ts";
 
 /** Time between TERM and KILL after a timeout, in ms, so that dpkg can finish the current package. */
 export const APT_KILL_GRACE_MS = 30_000;

@@ -4,7 +4,7 @@ import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import type { ToolRun } from "../../services/systemd/system_tool.ts";
 import { type ChangeEnd, runChange, type UnitChange } from "./change_unit.ts";
-import { UNIT_STARTS_MAX } from "../unit_command.ts";
+import { UNIT_STARTS_MAX } from "./unit_command.ts";
 
 const CHANGE: UnitChange = {
   unit: "fleet-system-upgrade-x.service",

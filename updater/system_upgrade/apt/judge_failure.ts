@@ -10,6 +10,7 @@ import { COMMAND_NAME_MAX_CHARS, COMMAND_REPORT_MAX_BYTES } from "../../../contr
 import type { CommandReport } from "../../../contracts/system_upgrade.ts";
 import { withLastLines } from "../../machine/record_store.ts";
 import { type FailureReason, type UpgradeFailure, upgradeFailure } from "../ledger.ts";
+import type { CommandEnd } from "../ports.ts";
 
 /** The step decides the reason if no rule matches. `begin` means that the command never started. */
 export type AptStep = "begin" | "inspect" | "refresh" | "simulate" | "download" | "configure" | "upgrade";
@@ -110,20 +111,6 @@ export function onlyHooksFailed(lines: readonly string[]): boolean {
 /** Whether a failed fetch may succeed if retried. */
 export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);
-}
-
-export interface CommandEnd {
-  readonly command: string;
-  readonly exitCode?: number;
-  readonly signal?: string;
-  readonly timedOut?: boolean;
-  /** Whether the OOM killer hit the command or one of its children. */
-  readonly outOfMemory?: boolean;
-  /** False if systemd did not start the unit. */
-  readonly begun?: boolean;
-  readonly durationMs?: number;
-  /** Output lines, each truncated, oldest first. */
-  readonly lines: readonly string[];
 }
 
 /** Reports a failed command with as many of its last lines as fit. */

@@ -4,26 +4,7 @@
  * @module
  */
 import { defined } from "../../../contracts/defined.ts";
-
-export interface PlannedPackage {
-  /** Name without architecture. */
-  readonly name: string;
-  /** Installed version; absent for a package that is new. */
-  readonly from?: string;
-  /** New version; absent for a removal. */
-  readonly to?: string;
-}
-
-/** What an upgrade would do, in apt's order. */
-export interface UpgradePlan {
-  readonly upgraded: readonly PlannedPackage[];
-  readonly installed: readonly PlannedPackage[];
-  readonly removed: readonly PlannedPackage[];
-  /** Packages that are kept back: held, phased or not installable. */
-  readonly kept: readonly string[];
-  /** apt's "not upgraded" count, which includes packages that it does not list. */
-  readonly keptCount: number;
-}
+import { packageName, type PlannedPackage, type UpgradePlan } from "../upgrade_plan.ts";
 
 const INSTALL = /^Inst (\S+)(?: \[([^\]]*)\])? \((\S+)/;
 const REMOVE = /^(?:Remv|Purg) (\S+)(?: \[([^\]]*)\])?/;
@@ -32,11 +13,6 @@ const SUMMARY =
 /** Headings of the kept-back lists. The names follow on indented lines. */
 const KEPT =
   /^(?:The following packages have been kept back|The following upgrades have been deferred due to phasing):$/;
-
-/** Strips the architecture that dpkg appends to a foreign package, as in `libc6:armhf`. */
-export function packageName(written: string): string {
-  return written.replace(/:[a-z0-9-]+$/, "");
-}
 
 /** Parses `apt-get --simulate`. Returns null without the summary line, which means the output is incomplete. */
 export function parseSimulation(output: string): UpgradePlan | null {

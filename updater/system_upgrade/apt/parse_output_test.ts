@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { packageName, parseArchives, parseAudit, parseSimulation, parseUnmet } from "./parse_output.ts";
+import { packageName } from "../upgrade_plan.ts";
+import { parseArchives, parseAudit, parseSimulation, parseUnmet } from "./parse_output.ts";
 
 const WHOLE = `Reading package lists...
 Building dependency tree...

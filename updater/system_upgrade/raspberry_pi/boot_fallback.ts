@@ -9,21 +9,23 @@
 import { FleetError } from "../../../contracts/errors.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { UpgradePlan } from "../apt/parse_output.ts";
-import type { UnitCommand } from "../unit_command.ts";
-import type { BootFallback, FallbackState, UpgradeHost } from "../ports.ts";
+import type { BootFallback, FallbackState, UnitCommand, UpgradeHost } from "../ports.ts";
 import { bootBytesFor, type Space } from "../space_rule.ts";
-import { type BootLayout, bootLayout, type KnownLayout, remainingRisks } from "./boot_layout.ts";
+import type { UpgradePlan } from "../upgrade_plan.ts";
 import {
   blockRemoval,
+  type BootLayout,
+  bootLayout,
   type Edit,
   FALLBACK_FOLDER,
   fallbackBlock,
   findBlock,
+  type KnownLayout,
   parseSettings,
+  remainingRisks,
   type Setting,
   valuesOf,
-} from "./config_txt.ts";
+} from "./boot_layout.ts";
 
 /** Maximum size of `config.txt` or a file that it includes, in bytes: one that explains every option has 50 KiB. */
 const BOOT_CONFIG_MAX_BYTES = 256 * 1_024;

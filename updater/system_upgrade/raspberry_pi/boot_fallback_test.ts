@@ -3,7 +3,7 @@ import { FleetError } from "../../../contracts/errors.ts";
 import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { loadSystem } from "../../../testing/fakes/raspberry_pi_boot_loader.ts";
-import type { UnitCommand } from "../unit_command.ts";
+import type { UnitCommand } from "../ports.ts";
 import { PiBootFallback } from "./boot_fallback.ts";
 
 const { signal } = new AbortController();

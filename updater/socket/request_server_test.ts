@@ -1,7 +1,7 @@
 import { assertEquals, assertLessOrEqual } from "@std/assert";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { systemClock } from "../../lib/deadline.ts";
-import { readRequest } from "./connection.ts";
+import { readRequest } from "./request_server.ts";
 
 /** A client that sends its request in small pieces, and counts the memory that it is given to write into. */
 class DrippingClient {

@@ -6,7 +6,7 @@ import {
   DASHBOARD_READ_REST_FACTOR,
   DASHBOARD_READ_WAIT_MS,
   ReadCache,
-} from "./read_cache.ts";
+} from "./live_fleet.ts";
 
 Deno.test("viewers share a slow read without waiting for it, and reads are spaced out", async () => {
   const clock = new FakeClock();

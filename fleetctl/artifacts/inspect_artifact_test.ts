@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { artifactKind } from "./artifact_kind.ts";
+import { artifactKind } from "./inspect_artifact.ts";
 
 function program(machine: number, overrides: Readonly<Record<number, number>> = {}): Uint8Array {
   const head = new Uint8Array(64);

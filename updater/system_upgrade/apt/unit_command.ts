@@ -4,20 +4,20 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
-import type { Clock } from "../../lib/deadline.ts";
-import { outputLines, runBounded } from "../services/run_bounded.ts";
-import { signalName } from "../services/systemd/job_outcome.ts";
+import { errorText } from "../../../contracts/errors.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { outputLines, runBounded } from "../../services/run_bounded.ts";
+import { signalName } from "../../services/systemd/job_outcome.ts";
 import {
   endTransientUnit,
   SYSTEM_TOOL_ENVIRONMENT,
   SYSTEM_TOOL_TIMEOUT_MS,
   systemctl,
   type SystemTool,
-} from "../services/systemd/system_tool.ts";
-import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../services/systemd/unit_properties.ts";
-import { APT_ENVIRONMENT, commandName, type CommandWords } from "./apt/apt_commands.ts";
-import type { CommandEnd } from "./apt/judge_failure.ts";
+} from "../../services/systemd/system_tool.ts";
+import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "../../services/systemd/unit_properties.ts";
+import type { CommandEnd, CommandWords, UnitCommand, UnitCommandRun } from "../ports.ts";
+import { APT_ENVIRONMENT, commandName } from "./apt_commands.ts";
 
 /** Maximum size of one command's output, in bytes: a simulation of every package of a full desktop has 1 MiB. */
 const APT_OUTPUT_MAX_BYTES = 4 * 1_024 * 1_024;
@@ -27,14 +27,6 @@ export const UPGRADE_UNIT_POLL_MS = 1_000;
 export const UNIT_STARTS_MAX = 5;
 
 export const STEP_UNIT = "fleet-system-upgrade-step.service";
-
-export interface UnitCommandRun extends CommandEnd {
-  readonly stdout: string;
-  readonly succeeded: boolean;
-}
-
-/** Rejects only if the signal aborts. */
-export type UnitCommand = (words: CommandWords, timeoutMs: number, signal: AbortSignal) => Promise<UnitCommandRun>;
 
 export interface UnitCommandOptions {
   readonly clock: Clock;

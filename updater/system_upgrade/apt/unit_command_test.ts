@@ -1,8 +1,9 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import type { runBounded, RunOutcome } from "../services/run_bounded.ts";
-import type { ToolRun } from "../services/systemd/system_tool.ts";
-import { STEP_UNIT, UNIT_STARTS_MAX, unitCommand, type UnitCommandRun } from "./unit_command.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import type { runBounded, RunOutcome } from "../../services/run_bounded.ts";
+import type { ToolRun } from "../../services/systemd/system_tool.ts";
+import type { UnitCommandRun } from "../ports.ts";
+import { STEP_UNIT, UNIT_STARTS_MAX, unitCommand } from "./unit_command.ts";
 
 const NONE = { stdout: new Uint8Array(), stderr: new Uint8Array(), durationMs: 5 };
 const NEVER = new AbortController().signal;

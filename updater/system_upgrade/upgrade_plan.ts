@@ -1,0 +1,192 @@
+/**
+ * What an upgrade would do, and the rules about it: which packages it must not remove, and which kernels stay. Pure.
+ *
+ * @module
+ */
+
+export interface PlannedPackage {
+  /** Name without architecture. */
+  readonly name: string;
+  /** Installed version; absent for a package that is new. */
+  readonly from?: string;
+  /** New version; absent for a removal. */
+  readonly to?: string;
+}
+
+/** What an upgrade would do, in apt's order. */
+export interface UpgradePlan {
+  readonly upgraded: readonly PlannedPackage[];
+  readonly installed: readonly PlannedPackage[];
+  readonly removed: readonly PlannedPackage[];
+  /** Packages that are kept back: held, phased or not installable. */
+  readonly kept: readonly string[];
+  /** apt's "not upgraded" count, which includes packages that it does not list. */
+  readonly keptCount: number;
+}
+
+/** Strips the architecture that dpkg appends to a foreign package, as in `libc6:armhf`. */
+export function packageName(written: string): string {
+  return written.replace(/:[a-z0-9-]+$/, "");
+}
+
+// Packages without which a device cannot boot, be reached or be repaired. A full upgrade can remove even udev or the
+// network stack to resolve a conflict; such an upgrade is refused before it starts.
+
+/** Names by what depends on them. A trailing asterisk matches any suffix. */
+const PROTECTED: Readonly<Record<string, readonly string[]>> = {
+  "the agent, its updater and its runtime": [
+    "harmony-fleet*",
+    "fleet-agent*",
+    "fleet-updater*",
+    "podman",
+    "crun",
+    "runc",
+  ],
+  "the package system": [
+    "apt",
+    "dpkg",
+    "debian-archive-keyring",
+    "ubuntu-keyring",
+    "raspbian-archive-keyring",
+    "raspberrypi-archive-keyring",
+    "gpgv",
+  ],
+  "the service manager": [
+    "systemd",
+    "systemd-sysv",
+    "init",
+    "sysvinit-core",
+    "dbus",
+    "udev",
+    "libpam-systemd",
+    "login",
+  ],
+  "the kernel and its boot": [
+    "linux-image-*",
+    "raspberrypi-kernel",
+    "raspberrypi-bootloader",
+    "raspi-firmware",
+    "rpi-eeprom",
+    "raspberrypi-sys-mods",
+    "initramfs-tools",
+    "dracut",
+    "grub-*",
+    "shim-signed",
+    "u-boot-*",
+    "flash-kernel",
+    "cryptsetup*",
+    "lvm2",
+  ],
+  "the network": [
+    "ifupdown",
+    "ifupdown2",
+    "netplan.io",
+    "network-manager",
+    "systemd-resolved",
+    "resolvconf",
+    "openresolv",
+    "isc-dhcp-client",
+    "dhcpcd*",
+    "raspberrypi-net-mods",
+    "wpasupplicant",
+    "iwd",
+    "modemmanager",
+    "ppp",
+    "iproute2",
+    "iptables",
+    "nftables",
+    "firmware-*",
+    "wireguard*",
+    "tailscale",
+    "openvpn",
+    "ca-certificates",
+  ],
+  "remote access and the clock": ["openssh-server", "sudo", "chrony", "ntpsec", "systemd-timesyncd"],
+};
+
+/** The same names as an extended regular expression, which apt's hook also uses. */
+export const PROTECTED_REGEXP: string = `^(${
+  Object.values(PROTECTED).flat().map((pattern) => pattern.replaceAll(".", "[.]").replace("*", ".*")).join("|")
+})$`;
+
+/** `name` must not include an architecture. */
+export function isProtected(name: string): boolean {
+  return new RegExp(PROTECTED_REGEXP).test(name);
+}
+
+/** Protected packages that a plan removes and does not reinstall, as it might for another architecture. */
+export function protectedRemovals({ removed, installed, upgraded }: UpgradePlan): string[] {
+  const stays = new Set([...installed, ...upgraded].map(({ name }) => name));
+  return [...new Set(removed.map(({ name }) => name))].filter((name) => isProtected(name) && !stays.has(name));
+}
+
+// Which kernels an upgrade installs, and which old ones can be removed. apt decides what is unused; this module makes
+// sure that the running and the newest kernel stay, however apt is configured.
+
+/** A kernel image, or the single kernel package of older Raspberry Pi OS releases. */
+const IMAGE = /^(?:linux-image-(?:unsigned-)?[0-9]+\.|raspberrypi-kernel$)/;
+/** Packages for one kernel release. Metapackages have no release in their name and do not match. */
+const OF_ONE_RELEASE = /^linux-(?:[a-z0-9.]+-)*?(?:image|headers|modules)-(?:[a-z0-9]+-)*?[0-9]+\.[0-9]/;
+
+interface InstalledKernels {
+  /** Release of the running kernel. */
+  readonly running: string;
+  readonly packages: readonly {
+    /** Includes the architecture if it is foreign. */
+    readonly name: string;
+    readonly version: string;
+    /** Whether its removal was interrupted. */
+    readonly leaving: boolean;
+  }[];
+}
+
+export function isKernelImage(name: string): boolean {
+  return IMAGE.test(name);
+}
+
+/** Whether an unfinished package may have left a kernel without its initramfs. `dpkg` stands for an unknown one. */
+export function affectsBoot(name: string): boolean {
+  return /^(?:linux-(?:image|binary|base|modules)-.*|initramfs-tools.*|dracut.*|raspi-firmware|dpkg)$/.test(name);
+}
+
+/** How many kernels a plan installs or upgrades. */
+export function kernelsIn({ installed, upgraded }: UpgradePlan): number {
+  return [...installed, ...upgraded].filter(({ name }) => isKernelImage(name)).length;
+}
+
+/** Parses the output of `kernelsCommand`: the running release, then one package per line. */
+export function parseKernels(output: string): InstalledKernels {
+  const [running = "", ...lines] = output.split("\n");
+  const packages = lines.flatMap((line) => {
+    const [, wanted, state, name = "", version = ""] = /^(.)(.)[ R](\S+) (\S+)$/.exec(line) ?? [];
+    if (state === undefined || "nc".includes(state) || !OF_ONE_RELEASE.test(name)) return [];
+    return { name, version, leaving: (wanted === "r" || wanted === "p") && state !== "i" };
+  });
+  return { running, packages };
+}
+
+/** Enough of Debian's version ordering for kernels. */
+function compareVersions(one: string, other: string): number {
+  const epoch = (version: string) => Number(/^([0-9]+):/.exec(version)?.[1] ?? 0);
+  return epoch(one) - epoch(other) || one.localeCompare(other, "en", { numeric: true });
+}
+
+/**
+ * Packages of all but the running and the newest kernel. Grouped by version, since a Raspberry Pi has two per version.
+ * The newest for each Pi model stays even if it lags behind, because the card may move to that model.
+ */
+export function oldKernels({ running, packages }: InstalledKernels): InstalledKernels["packages"] {
+  const images = packages.filter(({ name }) => isKernelImage(name));
+  const byModel = Map.groupBy(images, ({ name }) => /-rpi-(.+)$/.exec(packageName(name))?.[1]);
+  const newest = [...byModel.values()].map((own) => own.map(({ version }) => version).toSorted(compareVersions).at(-1));
+  const booted = images.find(({ name }) => packageName(name).endsWith(`-${running}`))?.version;
+  return packages.filter(({ name, version }) =>
+    !newest.includes(version) && version !== booted && !packageName(name).endsWith(`-${running}`)
+  );
+}
+
+/** Old kernel packages that are half removed or in `unused`, apt's list of names without architecture. */
+export function removableKernels(kernels: InstalledKernels, unused: readonly string[]): string[] {
+  return oldKernels(kernels).filter(({ name, leaving }) => leaving || unused.includes(packageName(name)))
+    .map(({ name }) => name);
+}
