@@ -9,9 +9,9 @@ import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_count
 import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/resource_store.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
+import { bytesOf } from "../../testing/bytes.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { bytesOf } from "../../testing/samples/agent_samples.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { EXIT } from "../errors.ts";
 import { changeRelease } from "./release.ts";

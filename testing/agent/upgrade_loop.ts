@@ -10,7 +10,11 @@ import type { LastDrain } from "../../agent/upgrade/agent_rules.ts";
 import { AgentUpgrades } from "../../agent/upgrade/agent_upgrades.ts";
 import { IntentLoop } from "../../agent/upgrade/intent_loop.ts";
 import { type UpdaterClient, updaterClient, UpdaterMonitor } from "../../agent/upgrade/updater_client.ts";
-import { type AgentUpgradeAttempt, type AgentUpgradeStatus, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import {
+  type AgentUpgradeAttempt,
+  type AgentUpgradeStatus,
+  agentUpgradeStatus,
+} from "../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";

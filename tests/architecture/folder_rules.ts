@@ -12,10 +12,16 @@ import { type ArchitectureRule, isProduct, type SourceFile } from "./source_grap
  * A program's entry wires its subfolders together, so it may lie beside the files that they all use. Nothing but the
  * program's `main.ts` may import it.
  */
-const ENTRY_FILES = ["agent/main.ts", "fleetctl/main.ts", "operator/main.ts", "updater/main.ts"];
+const ENTRY_FILES = [
+  "agent/main.ts",
+  "fleetctl/main.ts",
+  "fleetctl/run_fleetctl.ts",
+  "operator/main.ts",
+  "updater/main.ts",
+];
 
 /** Top folders that do not keep the rule yet. */
-export const PENDING = ["agent", "dashboard", "fleet", "fleetctl", "lib", "operator", "updater"];
+export const PENDING = ["fleet", "operator"];
 
 /** A folder can be understood without those that build on it. A subfolder counts as a folder of its own. */
 export const noFolderCycles: ArchitectureRule = {

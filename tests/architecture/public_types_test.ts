@@ -1,4 +1,3 @@
-/** The compiler misses a field that only the decoder has, and an optional one that only the type has. */
 import { assert, assertEquals } from "@std/assert";
 import * as library from "../../mod.ts";
 
@@ -10,11 +9,22 @@ type DocType =
   | { kind: "keyword" };
 type DocSymbol = { name: string; declarations: { def?: { tsType?: DocType } }[] };
 
-Deno.test("every exported decoder has exactly the fields of its declared type", async () => {
-  const args = ["doc", "--json", import.meta.resolve("../../mod.ts")];
-  const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
-  const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecoder().decode(stdout)).nodes;
-  const symbols = Object.values(nodes).flatMap((node) => node.symbols);
+const args = ["doc", "--json", import.meta.resolve("../../mod.ts")];
+const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
+const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecoder().decode(stdout)).nodes;
+const symbols = Object.values(nodes).flatMap((node) => node.symbols);
+
+/** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
+const ADDED_EXPORTS: readonly string[] = [];
+
+Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
+  const released = await Deno.readTextFile(new URL("../compatibility/fixtures/8843483/exports.txt", import.meta.url));
+  const chosen = new Set([...released.trim().split("\n").map((line) => line.split(" ")[0]), ...ADDED_EXPORTS]);
+  assertEquals(new Set(symbols.map(({ name }) => name)).symmetricDifference(chosen), new Set());
+});
+
+// The compiler misses a field that only the decoder has, and an optional one that only the type has.
+Deno.test("every exported decoder has exactly the fields of its declared type", () => {
   const types = new Map(symbols.map(({ name, declarations }) => [name, declarations[0]?.def?.tsType]));
   const compared: string[] = [];
 
