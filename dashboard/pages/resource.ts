@@ -14,7 +14,7 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import { changesSection, explainChanges } from "../../fleet/releases/history.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
-import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/history.ts";
+import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import { advicePanel, cell, controls, description, findingCard, paged, table } from "../parts/blocks.ts";

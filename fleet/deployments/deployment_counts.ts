@@ -7,7 +7,7 @@
  * @module
  */
 import type { DeploymentPhase } from "../../contracts/fleet_deployment.ts";
-import { type LatestError, type Outcome, Tallies } from "../rollout/tally.ts";
+import { type Outcome, Tallies } from "../rollout/tally.ts";
 import { addCount } from "../rollout/timeline.ts";
 
 /** States of a target; each target is in exactly one. */
@@ -84,8 +84,8 @@ export class DeploymentCounts {
   }
 
   /** The latest error among the targets that failed a generation. */
-  latestErrorOf(uid: string, generation: number): LatestError | null {
-    return this.#tallies.of(`${uid} ${generation}`).latestError;
+  lastErrorOf(uid: string, generation: number): string | undefined {
+    return this.#tallies.of(`${uid} ${generation}`).lastError;
   }
 }
 

@@ -34,10 +34,10 @@ Deno.test("the latest error comes from the newest generation, with ties broken b
   counts.move("u", "d1", undefined, failed("first", 1_000));
   counts.move("u", "d3", undefined, failed("same time", 2_000));
   counts.move("u", "d2", undefined, failed("same time too", 2_000));
-  assertEquals(counts.latestErrorOf("u", 1), { deviceId: "d3", error: "same time", atMs: 2_000 });
+  assertEquals(counts.lastErrorOf("u", 1), "d3: same time");
   counts.move("u", "d3", failed("same time", 2_000), { generation: 1, report: report() });
-  assertEquals(counts.latestErrorOf("u", 1)?.deviceId, "d2");
-  assertEquals(counts.latestErrorOf("u", 2), null);
+  assertEquals(counts.lastErrorOf("u", 1), "d2: same time too");
+  assertEquals(counts.lastErrorOf("u", 2), undefined);
   assertEquals(counts.countsOf("u", 2), { targets: 3, ready: 0, failed: 0, pending: 3 });
   assertEquals(counts.countsOf("v", 1), { targets: 0, ready: 0, failed: 0, pending: 0 });
 });

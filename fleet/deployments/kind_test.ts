@@ -13,7 +13,6 @@ function withStatus(changes: Partial<DeploymentStatusFacts> = {}): FleetDeployme
     generation: 1,
     counts: { targets: 2, ready: 2, failed: 0, pending: 0 },
     placing: false,
-    latestError: null,
     ...changes,
     spec,
   });

@@ -33,7 +33,7 @@ Deno.test("releaseState() and the advice understand the conditions that the oper
     ineligible: 0,
     pending: 2,
   };
-  const facts = { nowMs: Date.parse(ago(0)), generation: 1, counts, ties: 0, latestError: null };
+  const facts = { nowMs: Date.parse(ago(0)), generation: 1, counts, ties: 0 };
   const sample = release({ name: "r" });
   const tied = { ...sample, status: nextReleaseStatus(undefined, { ...facts, spec: sample.spec, ties: 3 }) };
   assertEquals([releaseState(tied), releaseAdvice(tied)[0]?.code], ["Conflict", "Conflict"]);

@@ -82,14 +82,14 @@ Deno.test("the latest error is the newest among those that still have one", () =
   counts.report("d1", failing("one", AT(1)));
   counts.report("d3", failing("three", AT(3)));
   counts.report("d2", failing("two", AT(2)));
-  assertEquals(counts.of("r").latestError, { deviceId: "d3", error: "three", atMs: Date.parse(AT(3)) });
+  assertEquals(counts.of("r").lastError, "d3: three");
   counts.report("d3", status("UpToDate"));
-  assertEquals(counts.of("r").latestError?.deviceId, "d2");
+  assertEquals(counts.of("r").lastError, "d2: two");
   counts.report("d2", failing("two again", AT(2)));
-  assertEquals(counts.of("r").latestError?.error, "two again");
+  assertEquals(counts.of("r").lastError, "d2: two again");
   counts.report("d1", undefined);
   counts.report("d2", undefined);
-  assertEquals(counts.of("r").latestError, null);
+  assertEquals(counts.of("r").lastError, undefined);
 });
 
 Deno.test("the counts do not depend on the order of devices", () => {
@@ -116,13 +116,13 @@ Deno.test("the counts do not depend on the order of devices", () => {
       counts.report(id, next);
       last.set(id, next);
     }
-    if (random(7) === 0) void counts.of("r0").latestError;
+    if (random(7) === 0) void counts.of("r0").lastError;
   }
   const fresh = new Counts();
   for (const [id, device] of last) fresh.report(id, device);
   for (const release of ["r0", "r1", "r2"]) {
     assertEquals(counts.countsOf(release), fresh.countsOf(release), `seed ${seed}`);
-    assertEquals(counts.of(release).latestError, fresh.of(release).latestError, `seed ${seed}`);
+    assertEquals(counts.of(release).lastError, fresh.of(release).lastError, `seed ${seed}`);
     assertEquals(counts.of(release).reasons(), fresh.of(release).reasons(), `seed ${seed}`);
     assertEquals(counts.of(release).progress(0), fresh.of(release).progress(0), `seed ${seed}`);
     const sum = TARGET_STATES.reduce((total, name) => total + counts.countsOf(release)[name], 0);

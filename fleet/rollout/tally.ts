@@ -42,7 +42,7 @@ export interface Standing<Count extends string = never> {
   readonly device?: Device | undefined;
 }
 
-export interface LatestError {
+interface LatestError {
   readonly deviceId: string;
   readonly error: string;
   readonly atMs: number;
@@ -97,12 +97,15 @@ export class Tally<Count extends string = never> {
     return this.#counts;
   }
 
-  get latestError(): LatestError | null {
+  /** The latest failure and its device, in one line. */
+  get lastError(): string | undefined {
     // Searched for at most once per status write, not once per event.
     if (this.#latestError === undefined) {
       this.#latestError = this.#failures.values().flatMap((failures) => failures).reduce(laterError, null);
     }
-    return this.#latestError;
+    return this.#latestError === null
+      ? undefined
+      : bounded(`${this.#latestError.deviceId}: ${this.#latestError.error}`);
   }
 
   /** @param timedOut Devices that count as failed because they reported no result in time */

@@ -1,5 +1,6 @@
 /**
- * Keeps a tick from running twice when a schedule's status has forgotten it, as after an import, a move or a restore.
+ * What became of a schedule's ticks. Its status knows only the latest run and the latest skip, and may have forgotten
+ * even those after an import, a move or a restore. The history keeps a tick from running twice then.
  *
  * @module
  */
@@ -7,12 +8,15 @@ import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { object } from "../../contracts/codec.ts";
 import { instant } from "../../contracts/formats.ts";
 import { HISTORY_SCHEMA, tickKey, type TickRecord, tickRecord } from "../../contracts/history.ts";
-import type { TaskRun } from "../../contracts/task_run.ts";
+import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import { SKIP_REASONS, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { decodeEntry, type PastTicks, reportedValue } from "../fleet_access.ts";
 import type { ResourceStore } from "../resource_store.ts";
+import { type Column, toned } from "../display/blocks.ts";
+import { withDetail } from "../display/format.ts";
+import { reasonsText } from "../rollout/history.ts";
 import { sameJson } from "../same_json.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 
@@ -73,3 +77,46 @@ export async function readAndPlan(
     }
   }
 }
+
+export function tickRecords(
+  { metadata: { name, uid }, status: { lastRun, lastSkipped } = {} }: TaskSchedule,
+): TickRecord[] {
+  const records: TickRecord[] = [];
+  const head = { schema: HISTORY_SCHEMA, name, uid };
+  if (lastRun !== undefined) records.push({ ...head, dueAt: lastRun.dueAt, manual: lastRun.manual, run: lastRun.name });
+  if (lastSkipped !== undefined) {
+    const { dueAt, manual, message, reason } = lastSkipped;
+    records.push({ ...head, dueAt, manual, skipped: { reason, message } });
+  }
+  return records;
+}
+
+/** `outcome` is undefined for a skipped tick, and while its run is active. */
+export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | undefined };
+
+/** Newest first. */
+export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
+  const byName = new Map(runs.map((run) => [run.name, run]));
+  // A moved schedule has a new UID, under which its latest ticks are recorded again.
+  const distinct = new Map(ticks.map((tick) => [[tick.name, tick.dueAt, tick.manual, tick.run].join(), tick]));
+  return [...distinct.values()].map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
+    .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));
+}
+
+export const TICK_COLUMNS: readonly Column<TickOutcome>[] = [
+  { title: "DUE", cell: ({ dueAt, manual }) => withDetail(dueAt, manual ? "run-now" : undefined) },
+  { title: "TASK", cell: ({ run }) => run },
+  {
+    title: "RESULT",
+    cell: ({ outcome, skipped }) =>
+      outcome
+        ? toned(outcome.reason, outcome.phase === "Complete" ? "good" : "bad")
+        : toned(skipped ? `Skipped (${skipped.reason})` : "Started", "busy"),
+  },
+  { title: "DONE", align: "right", cell: ({ outcome }) => outcome && `${outcome.succeeded}/${outcome.targets}` },
+  {
+    title: "DETAILS",
+    cuttable: true,
+    cell: ({ outcome, skipped }) => skipped?.message ?? reasonsText(outcome?.reasons),
+  },
+];

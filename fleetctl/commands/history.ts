@@ -8,15 +8,15 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
 import { changesSection, explainChanges } from "../../fleet/releases/history.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
-import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/history.ts";
+import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
+import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
-import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";
-import { notFound } from "./listing.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { notFound } from "./listing.ts";
 
 type HistoryOptions = OutputOptions & { readonly name: string };
 

@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployments.ts";
 
@@ -13,7 +14,6 @@ function facts(changes: Partial<DeploymentStatusFacts> = {}): DeploymentStatusFa
     spec: deployment({ name: "web" }).spec,
     counts: { targets: 4, ready: 4, failed: 0, pending: 0 },
     placing: false,
-    latestError: null,
     ...changes,
   };
 }
@@ -43,12 +43,13 @@ Deno.test("the status is ready when all targets are ready", () => {
 });
 
 Deno.test("the status counts pending and failed targets", () => {
-  const latestError = { deviceId: "d1", error: "x".repeat(DETAIL_MAX_CHARS), atMs: 0 };
+  const tally = new Tally();
+  tally.add("d1", { outcome: { kind: "failed", atMs: 0, error: "x".repeat(DETAIL_MAX_CHARS) } });
   const status = nextDeploymentStatus(
     undefined,
     facts({
       counts: { targets: 6, ready: 1, failed: 2, pending: 3 },
-      latestError,
+      lastError: tally.lastError,
     }),
   );
   assertEquals(status.lastError?.length, DETAIL_MAX_CHARS);

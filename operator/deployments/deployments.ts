@@ -12,7 +12,7 @@ import {
   type FleetDeploymentStatus,
   GENERATION_TOKEN,
 } from "../../contracts/fleet_deployment.ts";
-import { bounded, deviceId, uuid } from "../../contracts/formats.ts";
+import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import {
@@ -25,7 +25,6 @@ import {
 } from "../../fleet/conditions.ts";
 import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
-import type { LatestError } from "../../fleet/rollout/tally.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
@@ -119,7 +118,7 @@ export class Deployments {
       counts,
       placing,
       areAllPendingOffline: excusesOffline && !this.#cache.pending(uid, generation).some(isDue),
-      latestError: this.#cache.counts.latestErrorOf(uid, generation),
+      lastError: this.#cache.counts.lastErrorOf(uid, generation),
     });
     const retryMs = await this.#status.write(resource, status);
     if (retryMs !== null || !excusesOffline) return retryMs;
@@ -254,7 +253,7 @@ export interface DeploymentStatusFacts {
   readonly placing: boolean;
   /** Set only under `waitForOffline: false`. A target on hold counts as offline. */
   readonly areAllPendingOffline?: boolean;
-  readonly latestError: LatestError | null;
+  readonly lastError?: string | undefined;
 }
 
 /** Counts, the latest error, and conditions that say in one line what is stuck. */
@@ -262,7 +261,7 @@ export function nextDeploymentStatus(
   previous: FleetDeploymentStatus | undefined,
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
-  const { counts: { targets, ready, failed, pending }, generation, latestError, nowMs, spec } = facts;
+  const { counts: { targets, ready, failed, pending }, generation, lastError, nowMs, spec } = facts;
   // One target must be ready, or nothing would show that the containers work.
   const isOnlyOfflineLeft = facts.areAllPendingOffline && !facts.placing && ready > 0 && failed === 0;
   // Devices try again, so a failure is final only if the workload breaks a rule that the API server does not check.
@@ -279,7 +278,7 @@ export function nextDeploymentStatus(
     ready,
     failed,
     pending,
-    ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
+    ...(lastError === undefined ? {} : { lastError }),
     conditions: nextConditions(previous?.conditions, stated, nowMs, generation),
     observedGeneration: generation,
   };

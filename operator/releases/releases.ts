@@ -6,7 +6,6 @@
  */
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { bounded } from "../../contracts/formats.ts";
 import { releaseChangeKey } from "../../contracts/history.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import {
@@ -20,7 +19,6 @@ import { changeRecords, releaseSnapshots } from "../../fleet/releases/history.ts
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
-import type { LatestError } from "../../fleet/rollout/tally.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -131,7 +129,7 @@ export class Releases {
       updaters: fleet.counts.updatersOf(name),
       ties: tally.count("ties"),
       downloadedBytes: tally.count("downloadedBytes"),
-      latestError: tally.latestError,
+      lastError: tally.lastError,
       rollout: rolloutSummary(rollout),
       isPlacing,
     });
@@ -219,7 +217,7 @@ export interface ReleaseStatusFacts {
   readonly updaters?: UpdaterCounts;
   /** Devices for which the release is tied with another of the same priority. */
   readonly ties: number;
-  readonly latestError: LatestError | null;
+  readonly lastError?: string | undefined;
   readonly rollout?: RolloutStatus;
   /** The counts are still those of an earlier spec. */
   readonly isPlacing?: boolean;
@@ -231,7 +229,7 @@ export function nextReleaseStatus(
   previous: AgentReleaseStatus | undefined,
   facts: ReleaseStatusFacts,
 ): AgentReleaseStatus {
-  const { counts, latestError } = facts;
+  const { counts, lastError } = facts;
   return {
     targets: counts.targets,
     current: counts.current,
@@ -243,7 +241,7 @@ export function nextReleaseStatus(
     ineligible: counts.ineligible,
     ...facts.updaters,
     ...(facts.downloadedBytes ? { downloadedBytes: facts.downloadedBytes } : {}),
-    ...(latestError === null ? {} : { lastError: bounded(`${latestError.deviceId}: ${latestError.error}`) }),
+    ...(lastError === undefined ? {} : { lastError }),
     ...(facts.rollout === undefined ? {} : { rollout: facts.rollout }),
     conditions: nextConditions(previous?.conditions, releaseConditions(facts), facts.nowMs, facts.generation),
     observedGeneration: facts.generation,

@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { agentReleaseStatus } from "../../contracts/agent_release.ts";
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import type { TargetCounts } from "../../fleet/releases/release_counts.ts";
 import { nextReleaseStatus, type ReleaseStatusFacts } from "./releases.ts";
@@ -16,7 +17,7 @@ function counts(some: Partial<TargetCounts>): TargetCounts {
 
 function facts(some: Partial<TargetCounts>, changes: Partial<ReleaseStatusFacts> = {}): ReleaseStatusFacts {
   const { spec } = release({ name: "r" });
-  return { nowMs: NOW, generation: 3, spec, counts: counts(some), ties: 0, latestError: null, ...changes };
+  return { nowMs: NOW, generation: 3, spec, counts: counts(some), ties: 0, ...changes };
 }
 
 function conditionsOf(...args: Parameters<typeof facts>): string[] {
@@ -71,8 +72,9 @@ Deno.test("the status reports an unsupported selector", () => {
 
 for (const length of [DETAIL_MAX_CHARS - 5, DETAIL_MAX_CHARS - 4, DETAIL_MAX_CHARS - 3]) {
   Deno.test(`the latest error names its device and is bounded (${length} characters)`, () => {
-    const latestError = { deviceId: "d1", error: "x".repeat(length), atMs: 0 };
-    const status = nextReleaseStatus(undefined, facts({ failed: 1 }, { latestError }));
+    const tally = new Tally();
+    tally.add("d1", { outcome: { kind: "failed", atMs: 0, error: "x".repeat(length) } });
+    const status = nextReleaseStatus(undefined, facts({ failed: 1 }, { lastError: tally.lastError }));
     assertEquals(status.lastError?.length, Math.min(DETAIL_MAX_CHARS, length + 4));
     assertEquals(agentReleaseStatus(status, ""), status);
   });

@@ -5,17 +5,16 @@
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
-import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import { tickKey } from "../../contracts/history.ts";
 import { TASK_HISTORY_MAX_AGE_S } from "../../contracts/limits.ts";
-import { tickRecords } from "../../fleet/schedules/history.ts";
-import type { Recorder } from "../rollout/history.ts";
+import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
+import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/task_schedule.ts";
 import { sameJson } from "../../fleet/same_json.ts";
-import { pastTicksIn, readAndPlan } from "../../fleet/schedules/past_ticks.ts";
+import { pastTicksIn, readAndPlan, tickRecords } from "../../fleet/schedules/past_ticks.ts";
 import { RUN_CLAIM_MS } from "../../fleet/schedules/schedule_plan.ts";
 import { storeSource } from "../../fleet/stores/store_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
+import type { Recorder } from "../rollout/history.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
 /** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */

@@ -7,7 +7,6 @@
 import { BUCKETS, runKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/task_run.ts";
-import { Tally } from "../../fleet/rollout/tally.ts";
 import {
   deletedUnplanned,
   deletedWhileRunning,
@@ -69,8 +68,8 @@ export class RunHistory {
     const deletedAtMs = this.#context.time.nowMs();
     const counted = await this.#count(runId, deletedAtMs);
     if (counted === null) return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
-    const { manifest, tally, progress: { counts, lastError } } = counted;
-    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError }), tally);
+    const { manifest, progress: { counts, tally } } = counted;
+    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError: tally.lastError }), tally);
   }
 
   /** Counts the results that arrived before `endMs` and the deadline. @returns null if the run has no readable plan */
@@ -81,8 +80,7 @@ export class RunHistory {
     });
     if (plan === null) return null;
     const { manifest } = plan;
-    const tally = new Tally();
-    const progress = new RunProgress(plan, tally);
+    const progress = new RunProgress(plan);
     for (const deviceId of this.#context.intents.of(runId).keys()) progress.release(deviceId);
     await new RunResults(this.#context, {
       runId,
@@ -90,7 +88,7 @@ export class RunHistory {
       lateFromMs: Math.min(endMs, Date.parse(manifest.expiresAt)),
       onResult: (deviceId, result, receivedAtMs) => progress.take(deviceId, result, receivedAtMs),
     }).list();
-    return { manifest, tally, progress };
+    return { manifest, progress };
   }
 
   /** Adds the reasons and the curve. They are read once, because the statuses expire long before the record. */
@@ -98,7 +96,7 @@ export class RunHistory {
     if (record.progress !== undefined) return record;
     if (stored?.reason === record.reason) return { ...stored, ...record };
     const counted = await this.#count(record.runId, Date.parse(record.completedAt));
-    return counted === null ? record : withOutcomes(record, counted.tally);
+    return counted === null ? record : withOutcomes(record, counted.progress.tally);
   }
 
   /** @returns false after a conflict */

@@ -4,9 +4,8 @@
  * @module
  */
 import { runFilter } from "../../contracts/buckets.ts";
-import { bounded } from "../../contracts/formats.ts";
 import type { TaskPlan } from "../../fleet/fleet_access.ts";
-import type { Tally } from "../../fleet/rollout/tally.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
 import { Timeline } from "../../fleet/rollout/timeline.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
@@ -103,19 +102,14 @@ const FAILED = 4;
 
 type Counts = Record<keyof WaveCounts, number>;
 
-interface RunError {
-  readonly deviceId: string;
-  readonly error: string;
-  readonly receivedAtMs: number;
-}
-
 /**
  * The state of a run's targets, one byte each so that the largest fleet fits in memory. Each event takes constant time,
  * and a device only ever moves forward.
  */
 export class RunProgress {
+  /** The results that count. */
+  readonly tally = new Tally();
   readonly #plan: TaskPlan;
-  readonly #tally: Tally | undefined;
   /** Canaries first, then the others. */
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
@@ -124,12 +118,9 @@ export class RunProgress {
   readonly #cursor: Record<Wave, number>;
   readonly #rebootingSinceMs = new Map<string, number>();
   readonly #reboots = new Timeline();
-  #latestError: RunError | null = null;
   #lastResultMs = 0;
 
-  /** @param tally Receives each result that counts */
-  constructor(plan: TaskPlan, tally?: Tally) {
-    this.#tally = tally;
+  constructor(plan: TaskPlan) {
     this.#plan = plan;
     for (const id of plan.canaries) this.#index.set(id, this.#index.size);
     for (const id of plan.others) this.#index.set(id, this.#index.size);
@@ -141,12 +132,6 @@ export class RunProgress {
 
   get counts(): Record<Wave, WaveCounts> {
     return { canaries: { ...this.#counts.canaries }, others: { ...this.#counts.others } };
-  }
-
-  /** The latest failure and its device, in one line. */
-  get lastError(): string | undefined {
-    const latest = this.#latestError;
-    return latest === null ? undefined : bounded(`${latest.deviceId}: ${latest.error}`);
   }
 
   /** When the broker received the last result that counts, in ms; 0 while there is none. */
@@ -175,10 +160,7 @@ export class RunProgress {
     this.#trackReboot(deviceId, result.kind === "accepted" && result.isRebooting ? receivedAtMs : undefined);
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;
     this.#lastResultMs = Math.max(this.#lastResultMs, receivedAtMs);
-    this.#tally?.add(deviceId, { outcome: { ...result, atMs: receivedAtMs } });
-    if (result.kind !== "failed") return;
-    const error = { deviceId, error: result.error, receivedAtMs };
-    if (this.#latestError === null || isLater(error, this.#latestError)) this.#latestError = error;
+    this.tally.add(deviceId, { outcome: { ...result, atMs: receivedAtMs } });
   }
 
   /** Devices of a wave that have no intent yet, in order. */
@@ -244,9 +226,4 @@ function stateAfter(result: ValidResult): number {
   if (result.kind === "accepted") return RELEASED;
   if (result.isLate) return LATE;
   return result.kind === "succeeded" ? SUCCEEDED : FAILED;
-}
-
-function isLater(a: RunError, b: RunError): boolean {
-  // Ties are broken by id, so that every operator names the same device.
-  return a.receivedAtMs === b.receivedAtMs ? a.deviceId > b.deviceId : a.receivedAtMs > b.receivedAtMs;
 }

@@ -64,7 +64,7 @@ pure("RunProgress: the latest failure by the broker's time, the same whatever or
   for (const order of [events, events.toReversed()]) {
     const progress = made();
     for (const [id, atMs] of order) progress.take(id, failed(`${id} is bad`), atMs);
-    assertEquals([progress.lastError, progress.lastResultMs], ["d3: d3 is bad", 9]);
+    assertEquals([progress.tally.lastError, progress.lastResultMs], ["d3: d3 is bad", 9]);
   }
 });
 

@@ -228,7 +228,7 @@ export class RunReconciler {
         return await this.#end(run, { phase: "Failed", reason: "TargetRevoked", lastError });
       }
       case "held": {
-        const reportMs = await this.#reportRunning(run, active, active.progress.lastError ?? released.why);
+        const reportMs = await this.#reportRunning(run, active, active.progress.tally.lastError ?? released.why);
         return soonest(reportMs, released.waitMs, Math.max(0, active.expiresAtMs - this.#context.time.nowMs()));
       }
       case "observed":
@@ -285,7 +285,11 @@ export class RunReconciler {
   }
 
   /** Writes the counts if they changed, subject to the throttle. */
-  async #reportRunning(run: TaskRun, { progress }: ActiveRun, lastError = progress.lastError): Promise<RequeueMs> {
+  async #reportRunning(
+    run: TaskRun,
+    { progress }: ActiveRun,
+    lastError = progress.tally.lastError,
+  ): Promise<RequeueMs> {
     const { canaries, others } = progress.counts;
     const next = this.#status(run, { phase: "Running", reason: runningReason(canaries, others), lastError });
     return await this.#writer.write(run, next);
@@ -325,7 +329,7 @@ export class RunReconciler {
 }
 
 function failureText(reason: TaskRunReason, progress: RunProgress): string | undefined {
-  const { counts: { canaries, others }, lastError } = progress;
+  const { counts: { canaries, others }, tally: { lastError } } = progress;
   if (reason === "CanaryTimedOut") {
     const missing = progress.missingCanaries;
     return `${missing.length} of ${canaries.targets} canaries had not succeeded by the deadline: ${someNames(missing)}`;

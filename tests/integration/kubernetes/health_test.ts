@@ -31,7 +31,7 @@ function kstatus({ status: { conditions = [], observedGeneration = 1 } }: Sample
 }
 
 const NONE = { current: 0, upgrading: 0, failed: 0, rolledBack: 0, quarantined: 0, lost: 0, ineligible: 0, pending: 0 };
-const BASE = { nowMs: 0, generation: 1, latestError: null };
+const BASE = { nowMs: 0, generation: 1 };
 const NO_WAIT = { waitForOffline: false };
 
 function released(counts: Partial<typeof NONE>, facts: Partial<ReleaseStatusFacts> = {}, changes = {}): Sample {
