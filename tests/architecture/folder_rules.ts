@@ -20,9 +20,6 @@ const ENTRY_FILES = [
   "updater/main.ts",
 ];
 
-/** Top folders that do not keep the rule yet. */
-export const PENDING = ["fleet", "operator"];
-
 /** A folder can be understood without those that build on it. A subfolder counts as a folder of its own. */
 export const noFolderCycles: ArchitectureRule = {
   name: "no product folders import each other, directly or through others",

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { FOLDER_RULES, noFolderCycles, PENDING } from "./folder_rules.ts";
+import { FOLDER_RULES } from "./folder_rules.ts";
 import { IMPORT_RULES } from "./import_rules.ts";
 import { loadGraph } from "./load_graph.ts";
 import { TEXT_RULES } from "./text_rules.ts";
@@ -20,7 +20,6 @@ Deno.test("the graph has this file and what it imports", () => {
 
 for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...TEXT_RULES]) {
   Deno.test(`the source tree keeps the rule: ${rule.name}`, () => {
-    const files = graph.filter(({ path }) => rule !== noFolderCycles || !PENDING.includes(path.split("/")[0] ?? ""));
-    assertEquals(rule.check(files).map(({ path, message }) => `${path}: ${message}`), []);
+    assertEquals(rule.check(graph).map(({ path, message }) => `${path}: ${message}`), []);
   });
 }
