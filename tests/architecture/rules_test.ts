@@ -2,6 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import * as folders from "./folder_rules.ts";
 import * as imports from "./import_rules.ts";
 import type { ArchitectureRule, SourceFile } from "./source_graph.ts";
+import * as support from "./support_rules.ts";
 import * as texts from "./text_rules.ts";
 
 function file(path: string, targets: string[] = [], text = ""): SourceFile {
@@ -172,6 +173,25 @@ const CASES: readonly Case[] = [
     good: [file("agent/main_test.ts", ["agent/main.ts"]), file("tests/e2e/a_test.ts", ["agent/main.ts"])],
   },
   {
+    rule: support.suitesStandAlone,
+    bad: [
+      file("testing/a.ts", ["tests/e2e/a.ts"]),
+      file("demo/a.ts", ["tests/e2e/a.ts"]),
+      file("bench/a.ts", ["tests/e2e/a.ts"]),
+      file("agent/a_test.ts", ["tests/e2e/a.ts"]),
+      file("tests/e2e/a_test.ts", ["bench/a.ts"]),
+    ],
+    good: [file("build/lab.ts", ["tests/lab/a.ts"]), file("tests/vm/a.ts", ["tests/lab/a.ts", "testing/a.ts"])],
+  },
+  {
+    rule: support.noSupportCycles,
+    bad: [[file("testing/a/x.ts", ["testing/b/y.ts"]), file("testing/b/x.ts", ["testing/a/y.ts"])]],
+    good: [
+      file("testing/a/x.ts", ["testing/a/y.ts", "testing/b/x.ts"]),
+      file("testing/b/x_test.ts", ["testing/a/x.ts"]),
+    ],
+  },
+  {
     rule: imports.noImportCycles,
     bad: [
       file("a.ts", ["a.ts"]),
@@ -252,7 +272,9 @@ for (const { rule, bad, good } of CASES) {
 Deno.test("every rule is shown to fire", () => {
   const shown = CASES.map(({ rule }) => rule.name).sort();
   assertEquals(
-    [...imports.IMPORT_RULES, ...folders.FOLDER_RULES, ...texts.TEXT_RULES].map((rule) => rule.name).sort(),
+    [...imports.IMPORT_RULES, ...folders.FOLDER_RULES, ...support.SUPPORT_RULES, ...texts.TEXT_RULES].map((rule) =>
+      rule.name
+    ).sort(),
     shown,
   );
 });

@@ -5,6 +5,7 @@ import { FOLDER_RULES } from "./folder_rules.ts";
 import { IMPORT_RULES } from "./import_rules.ts";
 import { loadGraph } from "./load_graph.ts";
 import { TEXT_RULES } from "./text_rules.ts";
+import { SUPPORT_RULES } from "./support_rules.ts";
 
 const graph = await loadGraph(join(fileURLToPath(import.meta.url), "..", "..", ".."));
 
@@ -18,7 +19,7 @@ Deno.test("the graph has this file and what it imports", () => {
   assertEquals(assertModule?.imports, [{ specifier: "node:assert", target: "node:assert" }]);
 });
 
-for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...TEXT_RULES]) {
+for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...SUPPORT_RULES, ...TEXT_RULES]) {
   Deno.test(`the source tree keeps the rule: ${rule.name}`, () => {
     assertEquals(rule.check(graph).map(({ path, message }) => `${path}: ${message}`), []);
   });

@@ -4,11 +4,11 @@ import { sha256Hex } from "../../../contracts/digest.ts";
 import { AGENT_ARTIFACT_TYPE } from "../../../contracts/oci_artifact.ts";
 import { PUSH_PIECE_BYTES, PUSH_PIECE_MAX_BYTES, PUSH_STARTS_MAX } from "../../../fleetctl/artifacts/push_artifact.ts";
 import { BLOCK_INDEX_TYPE, encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
-import type { FleetctlRun } from "../../../testing/fleetctl/fleetctl_on_nats.ts";
 import { programBytes } from "../../../testing/samples/artifact_bytes.ts";
 import { UploadRegistry } from "../../../testing/servers/artifacts/scripted_registry.ts";
 import { withArtifactWorld } from "./installing_device.ts";
 import { runArtifactCommand } from "./running_registry.ts";
+import { type ProgramResult } from "../../../testing/run_program.ts";
 
 const BYTES = programBytes(PUSH_PIECE_BYTES + 10, "x86_64");
 const DIGEST = `sha256:${sha256Hex(BYTES)}`;
@@ -22,7 +22,7 @@ interface PushWorld {
   readonly storage: { readonly origin: string; readonly logins: (string | null)[] };
   /** Answers a request instead of the registry. */
   override: (request: Request, url: URL) => Response | undefined;
-  push(environment?: Readonly<Record<string, string>>): Promise<FleetctlRun>;
+  push(environment?: Readonly<Record<string, string>>): Promise<ProgramResult>;
 }
 
 function withRegistry(test: (world: PushWorld) => Promise<void>): Promise<void> {
