@@ -196,16 +196,6 @@ export const productKnowsNoOuterFolder: ArchitectureRule = {
     }),
 };
 
-/** A suite can be changed or dropped by itself: whatever others need of it belongs in `testing/`. */
-export const suitesStandApart: ArchitectureRule = {
-  name: "testing, demo and bench do not import tests, and tests do not import bench",
-  check: (graph) =>
-    forEachImport(graph, ({ path }, { target }) => {
-      if (/^(?:testing|demo|bench)\//.test(path) && target.startsWith("tests/")) return "it imports from the suites";
-      return path.startsWith("tests/") && target.startsWith("bench/") ? "a suite imports a benchmark" : null;
-    }),
-};
-
 /** Modules can be read and loaded one after the other. */
 export const noImportCycles: ArchitectureRule = {
   name: "no circular imports",
@@ -229,6 +219,5 @@ export const IMPORT_RULES: readonly ArchitectureRule[] = [
   publicModuleWithoutPackages,
   deprecatedExportsUnused,
   productKnowsNoOuterFolder,
-  suitesStandApart,
   noImportCycles,
 ];

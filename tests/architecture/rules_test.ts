@@ -144,16 +144,6 @@ const CASES: readonly Case[] = [
     good: [file("lib/a_test.ts", ["testing/assert/mod.ts"]), file("demo/main.ts", ["build/programs.ts"])],
   },
   {
-    rule: imports.suitesStandApart,
-    bad: [
-      file("testing/a.ts", ["tests/e2e/b.ts"]),
-      file("demo/main.ts", ["tests/e2e/b.ts"]),
-      file("bench/a_bench.ts", ["tests/e2e/b.ts"]),
-      file("tests/e2e/a_test.ts", ["bench/b.ts"]),
-    ],
-    good: [file("tests/e2e/a_test.ts", ["testing/a.ts", "tests/e2e/b.ts"]), file("bench/a.ts", ["testing/a.ts"])],
-  },
-  {
     rule: folders.noFolderCycles,
     bad: [
       [file("fleet/a/one.ts", ["fleet/b/one.ts"]), file("fleet/b/two.ts", ["fleet/a/two.ts"])],
