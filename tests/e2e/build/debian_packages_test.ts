@@ -5,16 +5,17 @@ import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { buildDebianPackages, debianVersion } from "../../../build/debian_packages.ts";
 
 const ignore = !existsSync("/usr/bin/dpkg-deb");
+const skipped = ignore ? " (skipped: needs dpkg)" : "";
 const sh = (cwd: string, script: string) => execFileSync("sh", ["-euc", script], { cwd, encoding: "utf8" }).trim();
 
-Deno.test("packages sort like their releases (needs dpkg)", { ignore }, () => {
+Deno.test(`packages sort like their releases${skipped}`, { ignore }, () => {
   const versions = ["1.2.0-rc.2", "1.2.0-rc.10", "1.2.0", "1.2.1+a-b", "1.10.0-a-b", "1.10.0"].map(debianVersion);
   for (const [index, next] of versions.slice(1).entries()) {
     sh("/", `dpkg --compare-versions ${versions[index]} lt ${next}`);
   }
 });
 
-Deno.test("--deb makes reproducible packages that own nothing in service (needs dpkg)", { ignore }, async () => {
+Deno.test(`--deb makes reproducible packages that own nothing in service${skipped}`, { ignore }, async () => {
   const root = await Deno.makeTempDir();
   const folder = `${root}/release`;
   try {

@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 
 const ignore = !existsSync("/usr/bin/dpkg");
+const skipped = ignore ? " (skipped: needs dpkg)" : "";
 
 const BOOT = `
 program() { printf '#!/bin/sh\\n%s\\n' "$2" >"$1"; chmod +x "$1"; }
@@ -40,14 +41,14 @@ function boot(fault = ""): string {
   }
 }
 
-Deno.test("a sound package takes over (needs dpkg)", { ignore }, () => {
+Deno.test(`a sound package takes over${skipped}`, { ignore }, () => {
   assertEquals(boot(), "1.1.0");
 });
 
-Deno.test("an updater that the unchanged agent cannot use does not take over (needs dpkg)", { ignore }, () => {
+Deno.test(`an updater that the unchanged agent cannot use does not take over${skipped}`, { ignore }, () => {
   assertMatch(boot("*ActiveState*agent*) echo activating ;;"), /^1\.0\.0\n.*fleet-agent.service did not start/);
 });
 
-Deno.test("a unit that systemd could not queue at the next boot does not take over (needs dpkg)", { ignore }, () => {
+Deno.test(`a unit that systemd could not queue at the next boot does not take over${skipped}`, { ignore }, () => {
   assertMatch(boot("start*updater*) exit 5 ;;"), /^1\.0\.0\n.*fleet-updater.service did not start/);
 });

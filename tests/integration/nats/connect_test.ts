@@ -121,7 +121,7 @@ function hasIpv6(): boolean {
 }
 
 Deno.test({
-  name: "connectBus() reaches an IPv6 address",
+  name: `connectBus() reaches an IPv6 address${hasIpv6() ? "" : " (skipped: no IPv6 loopback here)"}`,
   ignore: !hasIpv6(),
   async fn() {
     await withPeer(startFakePeer(greetingWith({}), "::1"), async (options) => {

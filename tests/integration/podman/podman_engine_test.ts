@@ -69,9 +69,11 @@ Deno.test({
   },
 });
 
+const noRunc = skipped || (hasRunc() ? "" : " (skipped: runc is not installed)");
+
 Deno.test({
-  name: `Podman: limits of a container are the kernel's${skipped}`,
-  ignore: missing !== undefined || !hasRunc(),
+  name: `Podman: a container's limits reach the kernel${noRunc}`,
+  ignore: noRunc !== "",
   fn: async () => {
     const service = await PodmanService.start();
     try {

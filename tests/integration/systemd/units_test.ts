@@ -71,8 +71,10 @@ Deno.test("neither unit needs a disk that can be written in order to start", asy
   }
 });
 
+const skipped = hasAnalyze() ? "" : " (skipped: systemd-analyze is not installed)";
+
 Deno.test({
-  name: "systemd-analyze verify finds nothing wrong in the units",
+  name: `systemd-analyze verify finds nothing wrong in the units${skipped}`,
   ignore: !hasAnalyze(),
   fn: async () => {
     const root = await Deno.makeTempDir();
@@ -96,7 +98,7 @@ Deno.test({
 
 for (const [unit, exposureMax] of [[AGENT, 2.0], [UPDATER, 5.0]] as const) {
   Deno.test({
-    name: `systemd-analyze security: ${unit} has an exposure of at most ${exposureMax.toFixed(1)}`,
+    name: `systemd-analyze security: ${unit} has an exposure of at most ${exposureMax.toFixed(1)}${skipped}`,
     ignore: !hasAnalyze(),
     fn: async () => {
       const report = await analyze(["security", "--offline=yes", `${FOLDER}/${unit}`]);

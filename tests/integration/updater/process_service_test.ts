@@ -148,9 +148,13 @@ Deno.test("the agent has a clean environment and its configuration", async () =>
   }
 });
 
+const isRoot = Deno.uid() === 0;
+
 Deno.test({
-  name: "as root, the agent runs as its user without groups and without new privileges, and can notify",
-  ignore: Deno.uid() !== 0,
+  name: `the agent runs as its user with no groups or new privileges, and can notify${
+    isRoot ? "" : " (skipped: needs root)"
+  }`,
+  ignore: !isRoot,
   fn: async () => {
     await using root = await createProcessRoot();
     await Deno.chmod(root.root, 0o755);

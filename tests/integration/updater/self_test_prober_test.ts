@@ -206,9 +206,13 @@ Deno.test("canceling ends a probe, and is not a verdict on the candidate", () =>
     assertEquals(verdict(await probe(path, {}, AbortSignal.abort())), "ProbeCanceled internal");
   }));
 
+const isRoot = Deno.uid() === 0;
+
 Deno.test({
-  name: "as root, the candidate runs as the agent's user without groups and without a way to new privileges",
-  ignore: Deno.uid() !== 0,
+  name: `the candidate runs as the agent's user with no groups or new privileges${
+    isRoot ? "" : " (skipped: needs root)"
+  }`,
+  ignore: !isRoot,
   fn: () =>
     withWorld(async ({ script, probe }) => {
       const path = await script(

@@ -380,9 +380,11 @@ print(json.loads(data)["state"]["updaterVersion"])
 `;
 import { canRun } from "../../../testing/run_program.ts";
 
+const hasPython = canRun("python3", ["-c", ""]);
+
 Deno.test({
-  name: "a client in another language is served",
-  ignore: !canRun("python3", ["-c", ""]),
+  name: `a client in another language is served${hasPython ? "" : " (skipped: python3 is not installed)"}`,
+  ignore: !hasPython,
   fn: () =>
     withSocket({}, async ({ path }) => {
       const { stdout, stderr } = await new Deno.Command("python3", { args: ["-c", PYTHON_CLIENT, path] }).output();

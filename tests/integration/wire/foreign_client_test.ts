@@ -22,6 +22,8 @@ function block(language: string, text: string): string {
 
 const python = canRun("python3", ["-V"]);
 const socat = canRun("socat", ["-V"]);
+const noPython = python ? "" : " (skipped: python3 is not installed)";
+const noSocat = socat ? "" : " (skipped: socat is not installed)";
 
 interface Run {
   readonly code: number;
@@ -77,7 +79,7 @@ async function withUpdater(
 }
 
 Deno.test(
-  { name: "the Python client of docs/reference/wire/ asks, upgrades and is refused", ignore: !python },
+  { name: `the documented Python client queries, upgrades and handles a refusal${noPython}`, ignore: !python },
   async () => {
     await withUpdater(async ({ directory, path, digests }) => {
       await Deno.writeTextFile(`${directory}/client.py`, block("python", "def ask("));
@@ -110,7 +112,7 @@ Deno.test(
   },
 );
 
-Deno.test({ name: "the Python digest of docs/reference/wire/ is the canonical one", ignore: !python }, async () => {
+Deno.test({ name: `the documented Python digest is the canonical one${noPython}`, ignore: !python }, async () => {
   const script = `${block("python", "def digest(")}
 import sys
 for document in json.loads(sys.argv[1]): print(digest(document))`;
@@ -122,7 +124,7 @@ for document in json.loads(sys.argv[1]): print(digest(document))`;
   assertEquals(stdout.trim().split("\n"), WIRE_SAMPLES.map(({ document }) => canonicalDigest(document)));
 });
 
-Deno.test({ name: "the socat lines of docs/reference/wire/ ask and upgrade", ignore: !socat }, async () => {
+Deno.test({ name: `the documented socat commands query and upgrade${noSocat}`, ignore: !socat }, async () => {
   await withUpdater(async ({ directory, path, digests }) => {
     const lines = block("sh", "socat").replaceAll("/run/harmony-fleet/updater.sock", path);
     const { code, stdout } = await run("sh", ["-eu", "-c", lines], directory);

@@ -278,7 +278,7 @@ APT { NeverAutoRemove { "^linux-image-[a-z0-9]*$"; }; VersionedKernelPackages { 
 const APT_GET = "/usr/bin/apt-get";
 
 Deno.test({
-  name: `of what apt itself calls unused, old kernels alone go${hasFile(APT_GET) ? "" : `: no ${APT_GET}`}`,
+  name: `only old kernels are removed among unused packages${hasFile(APT_GET) ? "" : " (skipped: no apt-get here)"}`,
   ignore: !hasFile(APT_GET),
   fn: async () => {
     const root = await Deno.makeTempDir();
