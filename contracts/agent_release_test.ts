@@ -18,13 +18,13 @@ import { pure } from "../testing/pure.ts";
 const { spec } = release;
 const [sample] = spec.artifacts;
 
-pure("release spec: strict in every field", () => {
+pure("a release spec validates every field", () => {
   const rollout = { soakSeconds: 900, maxInFlight: 50, waitForOffline: false, acknowledgedHold: "CanarySilent-1" };
   const withExpressions = { ...spec, ...rollout, targetSelector: { ...spec.targetSelector, matchExpressions: [] } };
   assertStrictDecoder(agentReleaseSpec, withExpressions, { anything: ["targetSelector.matchExpressions"] });
 });
 
-pure("release status: strict in every field", () => {
+pure("a release status validates every field", () => {
   const at = release.metadata.creationTimestamp;
   const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
   const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold };
@@ -39,14 +39,14 @@ pure("release status: strict in every field", () => {
   });
 });
 
-pure("release spec: defaults are filled in, and what was written stays", () => {
+pure("a release spec fills in defaults and keeps given values", () => {
   const { revision: _, paused: __, priority: ___, ...minimal } = spec;
   assertEquals(agentReleaseSpec(minimal, ""), { ...minimal, revision: 1, paused: false, priority: 0 });
   const written = { ...spec, revision: 9, paused: true, priority: -3 };
   assertEquals(agentReleaseSpec(written, ""), written);
 });
 
-pure("release spec: one artifact for each architecture and form, at least one", () => {
+pure("a release spec needs at least one artifact, and at most one per architecture and form", () => {
   const every = ARCHITECTURES.flatMap((arch) => BINARY_FORMS.map((form) => ({ ...sample, arch, form })));
   assertEquals(agentReleaseSpec({ ...spec, artifacts: every }, "").artifacts.length, every.length);
   assertRejected(agentReleaseSpec, { ...spec, artifacts: [] }, "artifacts", "none", "at least 1");
@@ -62,7 +62,7 @@ pure("release spec: one artifact for each architecture and form, at least one", 
   assertRejected(agentReleaseSpec, many(RELEASE_ARTIFACTS_MAX + 1), "artifacts", "too many", "at most 16");
 });
 
-pure("release spec: priority, revision, groups and artifact size at their limits", () => {
+pure("a release spec limits priority, revision, groups and artifact size", () => {
   for (const priority of [RELEASE_PRIORITY_MAX - 1, RELEASE_PRIORITY_MAX, -RELEASE_PRIORITY_MAX]) {
     agentReleaseSpec({ ...spec, priority }, "");
   }

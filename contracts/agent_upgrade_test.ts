@@ -28,9 +28,9 @@ import {
 } from "./limits.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("attempt: strict in every field", () => assertStrictDecoder(agentUpgradeAttempt, attempt));
+pure("an attempt validates every field", () => assertStrictDecoder(agentUpgradeAttempt, attempt));
 
-pure("attempt: bad content gives the field", () => {
+pure("an invalid attempt names the field", () => {
   const bad: [string, unknown, string?][] = [
     ["schema", 0],
     ["attemptId", "0197B3A2-4F6C-7D11-8A55-6F2F4F0D9A11"],
@@ -55,18 +55,18 @@ pure("attempt: bad content gives the field", () => {
   }
 });
 
-pure("attempt: the byte limit may be anything up to the compiled ceiling", () => {
+pure("an attempt's byte limit may be anything up to the compiled ceiling", () => {
   for (const maxBytes of [1, ARTIFACT_MAX_BYTES - 1, ARTIFACT_MAX_BYTES]) {
     agentUpgradeAttempt({ ...attempt, artifact: { ...attempt.artifact, maxBytes } }, "");
   }
 });
 
-pure("attempt: a newer writer's document is read, and its digest binds what is unknown here", () => {
+pure("an attempt from a newer writer is read, and its digest covers the unknown members", () => {
   assertEquals(agentUpgradeAttempt(newerAttempt, ""), agentUpgradeAttempt(attempt, ""));
   assertNotEquals(canonicalDigest(newerAttempt), canonicalDigest(attempt));
 });
 
-pure("artifact URL: https and oci in one spelling, without credentials or fragment", () => {
+pure("an artifact URL must be canonical https or oci, without credentials or fragment", () => {
   const start = "https://artifacts.example/";
   const of = (chars: number) => start + "a".repeat(chars - start.length);
   const good = [
@@ -113,20 +113,20 @@ pure("artifact URL: https and oci in one spelling, without credentials or fragme
   }
 });
 
-pure("status: strict in every field", () => {
+pure("an upgrade status validates every field", () => {
   assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, rejectedRevision: 7, downloadedBytes: 1 });
   assertStrictDecoder(agentUpgradeStatus, { ...statusRolledBack, ...statusRejected, downloadedBytes: 1 }, {
     neededByRule: ["rejectedRevision"],
   });
 });
 
-pure("status: names its attempt by UUID or by revision", () => {
+pure("an upgrade status names its attempt by UUID or by revision", () => {
   const { attemptId: _, ...nameless } = statusRolledBack;
   assertRejected(agentUpgradeStatus, nameless, "attemptId", "no name", "is missing, and so is rejectedRevision");
   agentUpgradeStatus({ ...nameless, rejectedRevision: 1 }, "");
 });
 
-pure("status: transitions, detail and error at their limits", () => {
+pure("an upgrade status limits its transitions, detail and error", () => {
   const [transition] = statusRolledBack.transitions;
   const transitions = (count: number) => ({ ...statusRolledBack, transitions: Array(count).fill(transition) });
   for (const count of [0, TRANSITIONS_MAX - 1, TRANSITIONS_MAX]) agentUpgradeStatus(transitions(count), "");
@@ -138,7 +138,7 @@ pure("status: transitions, detail and error at their limits", () => {
   }
 });
 
-pure("post-mortem: lines and status text at their limits", () => {
+pure("a post-mortem limits its lines and status text", () => {
   const base = { stage: "start", result: "exit-code" } as const;
   const line = (chars: number) => ({ ...base, lastLines: ["x".repeat(chars)] });
   for (const chars of [0, POST_MORTEM_LINE_MAX_CHARS - 1, POST_MORTEM_LINE_MAX_CHARS]) postMortem(line(chars), "");
@@ -153,7 +153,7 @@ pure("post-mortem: lines and status text at their limits", () => {
   for (const exitCode of [-1, 256]) assertRejected(postMortem, { ...base, exitCode }, "exitCode");
 });
 
-pure("post-mortem: exactly 8 KiB as JSON", () => {
+pure("a post-mortem may be exactly 8 KiB as JSON", () => {
   const sizeBytes = (found: PostMortem) => new TextEncoder().encode(JSON.stringify(found)).byteLength;
   // A control character is one character and six bytes: the limit on characters alone would not do.
   const dense = "\u0001".repeat(POST_MORTEM_LINE_MAX_CHARS);
@@ -174,7 +174,7 @@ pure("post-mortem: exactly 8 KiB as JSON", () => {
   assertRejected(agentUpgradeStatus, { ...statusRolledBack, postMortem: of(1) }, "postMortem");
 });
 
-pure("phases: three of seven are terminal", () => {
+pure("three of the seven phases are terminal", () => {
   assertEquals(UPGRADE_PHASES.filter(isTerminalPhase), ["complete", "failed", "rollback-failed"]);
   assertEquals([...TERMINAL_UPGRADE_PHASES].length, 3);
 });
@@ -182,15 +182,15 @@ pure("phases: three of seven are terminal", () => {
 const report = WIRE_SAMPLES.find(({ name }) => name === "self_test_report")?.document as Record<string, unknown>;
 const check = { name: "config", result: "ok", durationMs: 0 };
 
-pure("self-test report: strict in every field", () => assertStrictDecoder(selfTestReport, report));
+pure("a self-test report validates every field", () => assertStrictDecoder(selfTestReport, report));
 
-pure("self-test report: one to the limit of checks", () => {
+pure("a self-test report has at least one check, and at most the limit", () => {
   const of = (count: number) => ({ ...report, checks: Array(count).fill(check) });
   for (const count of [1, PROBE_CHECKS_MAX - 1, PROBE_CHECKS_MAX]) selfTestReport(of(count), "");
   for (const count of [0, PROBE_CHECKS_MAX + 1]) assertRejected(selfTestReport, of(count), "checks");
 });
 
-pure("self-test report: every result; a newer candidate's is no reason to refuse the report", () => {
+pure("a self-test report accepts every result, even an unknown one from a newer candidate", () => {
   for (const result of CHECK_RESULTS) selfTestReport({ ...report, checks: [{ ...check, result }] }, "");
   const newer = { ...report, checks: [{ ...check, result: "warned", failureClass: "weather" }] };
   assertEquals(selfTestReport(newer, "").checks, [{ ...check, result: "skipped", failureClass: "internal" }]);

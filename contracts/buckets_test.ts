@@ -18,7 +18,7 @@ import {
 import { BUCKET_HEADERS_MAX_BYTES, FLEET_SIZE_MAX, STATUS_MAX_BYTES, TASK_DEADLINE_MAX_S } from "./limits.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("buckets: each has a spec, a name that a stream can have, and a bound", () => {
+pure("every bucket has a spec, a valid stream name and a size limit", () => {
   assertEquals(BUCKET_SPECS.map(({ name }) => name).sort(), Object.values(BUCKETS).sort());
   for (const { name, storage, maxValueBytes, bytesPerDevice, baseBytes } of BUCKET_SPECS) {
     assert(/^[a-z]+(?:-[a-z]+)*$/.test(name), name);
@@ -29,7 +29,7 @@ pure("buckets: each has a spec, a name that a stream can have, and a bound", () 
   }
 });
 
-pure("buckets: a document at its limit is taken together with the headers of its write", () => {
+pure("a bucket accepts a maximum-size document together with its headers", () => {
   const status = BUCKET_SPECS.find(({ name }) => name === BUCKETS.upgradeStatus);
   assertEquals(status?.maxValueBytes, STATUS_MAX_BYTES + BUCKET_HEADERS_MAX_BYTES);
 });
@@ -50,7 +50,7 @@ pure("keys begin with the device's id as a whole token", () => {
   assertEquals(desiredStateFilter("device-1"), "device-1.>");
 });
 
-pure("keys of system upgrades: device and run are one token each, and found again", () => {
+pure("a system upgrade's key has one token each for device and run, and parses back", () => {
   const run = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
   assertEquals(systemUpgradeKey("device-1", run), `device-1.${run}`);
   assertEquals(systemUpgradeFilter("device-1"), "device-1.*");
@@ -63,7 +63,7 @@ pure("keys of system upgrades: device and run are one token each, and found agai
   assertEquals([leftOutKey(run, "nonce", 7), leftOutKey(run, null, 0)], [`${run}.nonce.left-out.7`, `${run}.left-out`]);
 });
 
-pure("ages: what a run needs is kept for longer than it may last, and only that has an age", () => {
+pure("only the buckets of runs expire, and they outlast the longest run", () => {
   const aged = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS !== undefined);
   assertEquals(aged.map(({ name }) => name), [
     BUCKETS.systemUpgradeIntent,

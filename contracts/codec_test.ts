@@ -59,14 +59,14 @@ function checkWord(value: string): string | undefined {
   return value === "bad" ? "is a bad word" : undefined;
 }
 
-pure("text() takes exactly minChars to maxChars", () => {
+pure("text() accepts exactly minChars to maxChars", () => {
   const pair = text({ what: "text", minChars: 2, maxChars: 3 });
   for (const good of ["ab", "abc"]) assertEquals(pair(good, ""), good);
   for (const bad of ["", "a", "abcd"]) assertRejected(pair, bad, "");
   assertEquals(text({ what: "text", minChars: 0, maxChars: 3 })("", ""), "");
 });
 
-pure("integer() takes its range and safe integers only", () => {
+pure("integer() accepts only safe integers in its range", () => {
   const port = integer(1, 65_535);
   for (const good of [1, 2, 65_534, 65_535]) assertEquals(port(good, "p"), good);
   for (const bad of [0, 65_536, -1]) assertRejected(port, bad, "", undefined, "must be from 1 to 65535");
@@ -80,14 +80,14 @@ pure("integer() takes its range and safe integers only", () => {
   assertRejected(integer(0), null, "", undefined, "not null");
 });
 
-pure("oneOfOr() takes a newer writer's word for another one, and no other type", () => {
+pure("oneOfOr() maps an unknown string to its fallback, and rejects other types", () => {
   const colour = oneOfOr(["red", "green"], "green");
   assertEquals(colour("red", ""), "red");
   for (const newer of ["blue", "Red", "", "x".repeat(1_000)]) assertEquals(colour(newer, ""), "green");
   for (const bad of [0, null, true, ["red"], { red: 1 }]) assertRejected(colour, bad, "");
 });
 
-pure("flag and oneOf() take their values and nothing that looks alike", () => {
+pure("flag and oneOf() accept their values and reject lookalikes", () => {
   assertStrictEquals(flag(true, ""), true);
   assertStrictEquals(flag(false, ""), false);
   for (const bad of [0, 1, "true", null, [], {}]) assertRejected(flag, bad, "");
@@ -101,7 +101,7 @@ pure("flag and oneOf() take their values and nothing that looks alike", () => {
   assert(error.message.length < 200, error.message);
 });
 
-pure("list() takes minItems to maxItems and names the item", () => {
+pure("list() accepts minItems to maxItems and names the item", () => {
   const numbers = list(integer(0), 3, 1);
   for (const good of [[1], [1, 2], [1, 2, 3]]) assertEquals(numbers(good, "n"), good);
   assertRejected(numbers, [], "", undefined, "has 0 items, at least 1");
@@ -114,7 +114,7 @@ pure("list() takes minItems to maxItems and names the item", () => {
 
 const anyKey: Decoder<string> = text({ what: "a key", maxChars: 80, pattern: /^[^!]*$/ });
 
-pure("map() takes up to maxItems members and names a bad one without breaking a line", () => {
+pure("map() accepts up to maxItems members, and names a bad one on a single line", () => {
   const counts = map(anyKey, integer(0), 2);
   assertEquals(counts({}, "m"), {});
   assertEquals(counts({ a: 1, b: 2 }, "m"), { a: 1, b: 2 });
@@ -132,7 +132,7 @@ pure("map() keeps __proto__ as data", () => {
   assertStrictEquals(Object.getPrototypeOf(decoded), Object.prototype);
 });
 
-pure("object() takes what it knows, ignores the rest, and names what is missing", () => {
+pure("object() reads known members, ignores the rest, and names missing ones", () => {
   const point = object({ x: integer(0), y: integer(0), name: optional(text({ what: "text", maxChars: 9 })) });
   assertEquals(point({ x: 1, y: 2 }, ""), { x: 1, y: 2 });
   assertEquals(point({ x: 1, y: 2, name: "a", z: 3 }, ""), { x: 1, y: 2, name: "a" });
@@ -152,7 +152,7 @@ pure("object() never reads an inherited member", () => {
   assertStrictEquals((polluted as { admin?: boolean }).admin, undefined);
 });
 
-pure("optional(), nullable() and refined() keep the structure that unknown members are found by", () => {
+pure("optional(), nullable() and refined() keep the structure that unknownMembers() needs", () => {
   const inner = object({ a: integer(0) });
   for (const decoder of [optional(inner), nullable(inner), refined(inner, ({ a }) => ({ b: a }))]) {
     assertStrictEquals(structureOf(decoder), structureOf(inner));
@@ -184,7 +184,7 @@ function parseRejected(source: string | Uint8Array, bounds: { maxBytes: number; 
   assertEquals([error.code, error.field], ["E_DECODE", "document"]);
 }
 
-pure("parseJson() takes exactly maxBytes, counted in UTF-8", () => {
+pure("parseJson() accepts exactly maxBytes, counted in UTF-8", () => {
   assertEquals(parseJson(bytes('"abc"'), { maxBytes: 6 }), "abc");
   assertEquals(parseJson(bytes('"abc"'), { maxBytes: 5 }), "abc");
   parseRejected('"abc"', { maxBytes: 4 }, "has 5 bytes, at most 4");
@@ -192,7 +192,7 @@ pure("parseJson() takes exactly maxBytes, counted in UTF-8", () => {
   parseRejected('"ö"', { maxBytes: 3 }, "has 4 bytes, at most 3");
 });
 
-pure("parseJson() takes exactly maxDepth levels, and survives a depth bomb", () => {
+pure("parseJson() accepts exactly maxDepth levels, and survives a depth bomb", () => {
   const nested = (levels: number) => "[".repeat(levels) + "]".repeat(levels);
   const maxBytes = 1_000_000;
   for (const levels of [1, JSON_DEPTH_MAX - 1, JSON_DEPTH_MAX]) parseJson(bytes(nested(levels)), { maxBytes });
@@ -206,7 +206,7 @@ pure("parseJson() takes exactly maxDepth levels, and survives a depth bomb", () 
   assertEquals(parseJson(bytes('{"a":"[[[[\\"[[[[\\\\"}'), { maxBytes, maxDepth: 1 }), { a: '[[[["[[[[\\' });
 });
 
-pure("parseJson() refuses what is not UTF-8 or not JSON", () => {
+pure("parseJson() rejects invalid UTF-8 and invalid JSON", () => {
   const bounds = { maxBytes: 100 };
   parseRejected(Uint8Array.of(0x22, 0xff, 0x22), bounds, "is not UTF-8");
   parseRejected(Uint8Array.of(0x22, 0xc0, 0x80, 0x22), bounds, "is not UTF-8");
@@ -218,7 +218,7 @@ pure("parseJson() refuses what is not UTF-8 or not JSON", () => {
   }
 });
 
-pure("parseJson() refuses a lone surrogate anywhere: no digest could bind such a document", () => {
+pure("parseJson() rejects a lone surrogate anywhere, since it could not be digested", () => {
   const bounds = { maxBytes: 100 };
   for (const source of ['"\\ud800"', '["\\udc00x"]', '{"a":{"b":["\\ud83d"]}}', '{"\\ud800":1}', '"\\ude00\\ud83d"']) {
     parseRejected(source, bounds, "contains a lone surrogate");
@@ -226,7 +226,7 @@ pure("parseJson() refuses a lone surrogate anywhere: no digest could bind such a
   assertEquals(parseJson(bytes('{"\\ud83d\\ude00":["\\u00f6\\\\ud800"]}'), bounds), { "😀": ["ö\\ud800"] });
 });
 
-pure("parseJson() takes the last of duplicate members, and keeps __proto__ as one", () => {
+pure("parseJson() keeps the last of duplicate members, and treats __proto__ as data", () => {
   assertEquals(parseJson(bytes('{"a":1,"a":2}'), { maxBytes: 100 }), { a: 2 });
   const parsed = parseJson(bytes('{"__proto__":{"x":1}}'), { maxBytes: 100 });
   assertEquals(Object.keys(parsed as object), ["__proto__"]);

@@ -13,7 +13,7 @@ import { pure } from "../testing/pure.ts";
 
 const { status } = device;
 
-pure("device spec and status: strict in every field", () => {
+pure("a device's spec and status validate every field", () => {
   const time = status.livenessSince;
   const hold = { reason: "audit", until: time };
   const retired = { at: time, reason: "sold", replacedBy: "device-2" };
@@ -35,14 +35,14 @@ pure("device spec and status: strict in every field", () => {
   });
 });
 
-pure("device: the id label is what releases select by", () => assertEquals(DEVICE_ID_LABEL, "device-id"));
+pure("a device's ID label is what releases select by", () => assertEquals(DEVICE_ID_LABEL, "device-id"));
 
-pure("device status: liveness is one of four", () => {
+pure("a device's liveness is one of four values", () => {
   for (const liveness of LIVENESS) deviceStatus({ ...status, liveness }, "");
   assertRejected(deviceStatus, { ...status, liveness: "Offline" }, "liveness");
 });
 
-pure("device status: lists at their limits", () => {
+pure("a device status limits its lists", () => {
   const of = (field: string, count: number, item: unknown) => ({ ...status, [field]: Array(count).fill(item) });
   const lists: [string, number, unknown][] = [
     ["failedIdentities", FAILED_IDENTITIES_MAX, "ab".repeat(32)],
@@ -56,7 +56,7 @@ pure("device status: lists at their limits", () => {
   }
 });
 
-pure("device status: takes a release with the longest name", () => {
+pure("a device status accepts the longest release name", () => {
   const named = (chars: number) => ({ ...status, desiredRelease: "r".repeat(chars) });
   for (const chars of [1, RESOURCE_NAME_MAX_CHARS]) deviceStatus(named(chars), "");
   assertRejected(deviceStatus, named(RESOURCE_NAME_MAX_CHARS + 1), "desiredRelease");

@@ -5,24 +5,24 @@ import { CAPABILITIES_MAX, MOUNT_PATH_MAX_CHARS, MOUNTS_MAX, SHORT_TEXT_MAX_CHAR
 import { READINESS_STEPS } from "./readiness.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("device info: strict in every field", () => {
+pure("a device info validates every field", () => {
   const updater = { ...info.updater, packageProblem: "it did not start" };
   assertStrictDecoder(deviceInfo, { ...info, updater, hold: { reason: "disk", until: info.updatedAt } });
 });
 
 pure(
-  "heartbeat: strict in every field",
+  "a heartbeat validates every field",
   () => assertStrictDecoder(heartbeat, { ...beat, vitals: { ...beat.vitals, loginInClear: true } }),
 );
 
-pure("device info: every step, every form, and no other", () => {
+pure("a device info accepts every step and form, and no others", () => {
   for (const step of READINESS_STEPS) deviceInfo({ ...info, step }, "");
   assertRejected(deviceInfo, { ...info, step: "done" }, "step");
   for (const form of ["compiled", "script", "source"]) deviceInfo({ ...info, form }, "");
   assertRejected(deviceInfo, { ...info, form: "container" }, "form");
 });
 
-pure("device info: capabilities and short texts at their limits", () => {
+pure("a device info limits its capabilities and short texts", () => {
   const capable = (count: number) => ({ ...info, updater: { ...info.updater, capabilities: Array(count).fill("c") } });
   for (const count of [0, CAPABILITIES_MAX - 1, CAPABILITIES_MAX]) deviceInfo(capable(count), "");
   assertRejected(deviceInfo, capable(CAPABILITIES_MAX + 1), "updater.capabilities");
@@ -31,7 +31,7 @@ pure("device info: capabilities and short texts at their limits", () => {
   assertRejected(deviceInfo, kernel(SHORT_TEXT_MAX_CHARS + 1), "os.kernel");
 });
 
-pure("heartbeat: mount points at their limits", () => {
+pure("a heartbeat limits its mount points", () => {
   const mounts = (count: number) => {
     const freeBytes = Object.fromEntries(Array.from({ length: count }, (_, index) => [`/m${index}`, 1]));
     return { ...beat, vitals: { ...beat.vitals, freeBytes } };
@@ -46,7 +46,7 @@ pure("heartbeat: mount points at their limits", () => {
   assertRejected(heartbeat, mount("/a b"), 'vitals.freeBytes."/a b"');
 });
 
-pure("heartbeat: numbers at their limits", () => {
+pure("a heartbeat limits its numbers", () => {
   for (const sequence of [1, Number.MAX_SAFE_INTEGER]) heartbeat({ ...beat, sequence }, "");
   for (const sequence of [0, Number.MAX_SAFE_INTEGER + 1]) assertRejected(heartbeat, { ...beat, sequence }, "sequence");
   const skew = (clockSkewMs: number) => ({ ...beat, vitals: { ...beat.vitals, clockSkewMs } });

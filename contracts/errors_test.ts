@@ -2,7 +2,7 @@ import { assert, assertEquals, assertStrictEquals } from "@std/assert";
 import { errorText, FAILURE_CLASSES, FleetError, isFleetError } from "./errors.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("FleetError: defaults, and what is given", () => {
+pure("FleetError has defaults, and keeps the given options", () => {
   const plain = new FleetError("Cannot read: gone", { code: "E_GONE" });
   assertEquals([plain.retry, plain.failureClass, plain.field, plain.cause], [
     "permanent",

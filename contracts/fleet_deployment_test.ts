@@ -50,7 +50,7 @@ import { pure } from "../testing/pure.ts";
 
 const sizeBytes = (document: unknown) => new TextEncoder().encode(JSON.stringify(document)).byteLength;
 
-pure("FleetDeployment: strict in every field", () => {
+pure("FleetDeployment validates every field", () => {
   const { spec } = deployment;
   const selector = { ...spec.targetSelector, matchExpressions: [] };
   const options = { anything: ["targetSelector.matchExpressions"] };
@@ -63,13 +63,13 @@ pure("FleetDeployment: strict in every field", () => {
   }
 });
 
-pure("desired deployment: strict, and an entry like every other", () => {
+pure("a desired deployment validates every field, and is also a valid entry", () => {
   assertStrictDecoder(desiredDeployment, desiredWeb);
   const { podmanV0: _, ...header } = desiredWeb;
   assertEquals(desiredEntry(desiredWeb, ""), header);
 });
 
-pure("deployment status: strict in every field", () => {
+pure("a deployment status validates every field", () => {
   assertStrictDecoder(deploymentStatus, deploymentFailed);
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");
@@ -78,7 +78,7 @@ pure("deployment status: strict in every field", () => {
   }
 });
 
-pure("deployment status: the largest fits its bucket, with room for a newer writer's fields", () => {
+pure("the largest deployment status fits its bucket, with room for newer fields", () => {
   const longest = "A".repeat(SHORT_TEXT_MAX_CHARS);
   const containers = Array(DEPLOYMENT_CONTAINERS_MAX).fill({
     name: "c".repeat(CONTAINER_NAME_MAX_CHARS),
@@ -105,7 +105,7 @@ pure("a workload at its limit fits its resource and its entry", () => {
   assertLess(WORKLOAD_MAX_BYTES * 2, RESOURCE_MAX_BYTES + 1);
 });
 
-pure("deployment statuses of a device: a few on average fit, keys are below the device's", () => {
+pure("a few deployment statuses per device fit the bucket, under the device's key prefix", () => {
   const spec = BUCKET_SPECS.find(({ name }) => name === BUCKETS.deploymentStatus);
   assert(spec !== undefined);
   assertLess(4 * (sizeBytes(deploymentFailed) + BUCKET_HEADERS_MAX_BYTES), spec.bytesPerDevice);
@@ -116,7 +116,7 @@ pure("deployment statuses of a device: a few on average fit, keys are below the 
   ]);
 });
 
-pure("limits: a stop and whatever else is one mutation ends before anybody gives up on it", () => {
+pure("limits: a stop, or any other single mutation, finishes before its callers time out", () => {
   assertLess(CONTAINER_STOP_DEFAULT_S, CONTAINER_STOP_MAX_S + 1);
   assertLess(CONTAINER_STOP_MAX_S * 1_000, DRAIN_MUTATION_TIMEOUT_MS);
   assertLess(CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS, LOOP_STALL_MS);
@@ -140,7 +140,7 @@ function sample(name: string): Record<string, unknown> {
   return found.document as Record<string, unknown>;
 }
 
-pure("desired generation: strict in every field", () => {
+pure("a desired generation validates every field", () => {
   const document = sample("desired_generation");
   assertStrictDecoder(desiredGeneration, document);
   assertRejected(desiredGeneration, { ...document, generation: 0 }, "generation");
@@ -148,15 +148,15 @@ pure("desired generation: strict in every field", () => {
   assertRejected(desiredGeneration, { ...document, entries: -1 }, "entries");
 });
 
-pure("desired entry: strict in every field, whatever else the workload says", () => {
+pure("a desired entry validates every field, whatever else its workload contains", () => {
   const document = sample("desired_entry");
   assertStrictDecoder(desiredEntry, document);
   desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
 });
 
-pure("the generation's token is no deployment id", () => assertRejected(uuid, GENERATION_TOKEN, ""));
+pure("the generation's token is not a valid deployment ID", () => assertRejected(uuid, GENERATION_TOKEN, ""));
 
-pure("an entry asks for the oldest agent that knows all of it", () => {
+pure("an entry requires the oldest agent that supports all its fields", () => {
   const schemaOf = (changes: Record<string, unknown>) =>
     entrySchemaOf(podmanV0({ containers: [{ name: "app", image: "localhost/app:1", ...changes }] }, ""));
   for (const old of [{}, { env: { A: "1" } }, { limits: {} }, { secrets: [] }]) assertEquals(schemaOf(old), 1);

@@ -182,7 +182,7 @@ pure("limits: device info and heartbeat with every field at its limit fit their 
   assertLess(sizeBytes(largestBeat), DEVICE_DOCUMENT_MAX_BYTES);
 });
 
-pure("limits: a self-test report with every check at its limit fits its bound, and that the probe's output", () => {
+pure("limits: a self-test report with every check at its limit fits its bound, which fits the probe's output", () => {
   const report = selfTestReport({
     schema: 1,
     version: "1.4.0",

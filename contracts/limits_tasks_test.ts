@@ -177,7 +177,7 @@ pure("limits: a run with every field at its limit fits the embedded store, and i
   assertLess(sizeBytes(record), TASK_HISTORY_MAX_BYTES * 0.9);
 });
 
-pure("limits: the largest fleet keeps the statuses of a run a day for as long as they are kept", () => {
+pure("limits: the largest fleet's statuses of one run a day fit for their retention period", () => {
   const runsKept = SYSTEM_STATUS_MAX_AGE_S / (24 * 3_600);
   // Subject, headers and the server's own record of a message: 161 bytes with nats-server 2.10.
   const recordBytes = 192;
@@ -190,7 +190,7 @@ pure("limits: the largest fleet keeps the statuses of a run a day for as long as
   assertLess((sizeBytes(status) + recordBytes) * runsKept, spec?.bytesPerDevice ?? 0);
 });
 
-pure("limits: what an average fleet keeps of intents and plans fits its buckets", () => {
+pure("limits: an average fleet's intents and plans fit their buckets", () => {
   const intents = BUCKET_SPECS.find(({ name }) => name === BUCKETS.systemUpgradeIntent);
   assertLess(sizeBytes(systemAttempt) + BUCKET_HEADERS_MAX_BYTES, intents?.bytesPerDevice ?? 0);
   const plan = BUCKET_SPECS.find(({ name }) => name === BUCKETS.taskPlan);

@@ -4,7 +4,7 @@ import { absolutePath } from "./formats.ts";
 import { binaryPath, managedPaths, versionOfBinary } from "./managed_paths.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("managedPaths() gives the design's paths, and all of them below a root", () => {
+pure("managedPaths() returns the specified paths, all below the given root", () => {
   const paths = managedPaths();
   assertEquals(paths.binariesDirectory, "/usr/lib/harmony-fleet");
   assertEquals(paths.agentLink, "/usr/local/bin/fleet-agent");
@@ -24,7 +24,7 @@ pure("managedPaths() gives the design's paths, and all of them below a root", ()
   assertEquals(managedPaths("/"), paths);
 });
 
-pure("binaryPath() and versionOfBinary() are inverse, and take versions only", () => {
+pure("binaryPath() and versionOfBinary() are inverses, and accept only versions", () => {
   const paths = managedPaths("/srv/d");
   for (const version of ["1.4.0", "1.0.0-rc.1+build.5", `1.0.0-${"a".repeat(58)}`]) {
     const path = binaryPath(paths, version);

@@ -45,7 +45,7 @@ function entriesOf(value: unknown): readonly OciIndexEntry[] {
 
 const DESCRIPTOR: OciDescriptor = { mediaType: OCI_MANIFEST_TYPE, digest: `sha256:${SHA256}`, size: 500 };
 
-pure("what is made is what is taken", () => {
+pure("generated manifests and indexes are accepted", () => {
   assertEquals(agentLayer(manifestOf()), { mediaType: AGENT_LAYER_TYPE, digest: `sha256:${SHA256}`, size: 7 });
   const other = { ...DESCRIPTOR, size: 501 };
   const entries = entriesOf(agentIndex([["x86_64", DESCRIPTOR], ["aarch64", other]]));
@@ -54,7 +54,7 @@ pure("what is made is what is taken", () => {
   assertEquals([ociTag("1.2.3+b.4", "compiled"), ociTag("1.2.3", "script")], ["1.2.3_b.4", "1.2.3-script"]);
 });
 
-pure("a document is what it says, and only then what its header says", () => {
+pure("a document's own media type takes precedence over its header", () => {
   const { mediaType: _said, ...silent } = agentManifest(AGENT, EMPTY);
   assertEquals(ociDocument(silent, `${OCI_MANIFEST_TYPE}; charset=utf-8`).kind, "manifest");
   assertEquals(ociDocument(agentManifest(AGENT, EMPTY), "text/plain").kind, "manifest");
@@ -65,12 +65,12 @@ pure("a document is what it says, and only then what its header says", () => {
   problemOf(() => ociDocument(silent, OCI_INDEX_TYPE));
 });
 
-pure("a document that is both a manifest and an index is neither", () => {
+pure("a document that is both a manifest and an index is rejected", () => {
   const both = { ...agentManifest(AGENT, EMPTY), manifests: [] };
   assertEquals(problemOf(() => ociDocument(both, undefined)), "document: is both a manifest and an index");
 });
 
-pure("hostile documents are refused by the member", () => {
+pure("hostile documents are rejected, naming the member", () => {
   for (const value of [null, [], "x", 1, {}, { mediaType: 1 }, { mediaType: "" }]) {
     problemOf(() => ociDocument(value, undefined));
   }
@@ -95,7 +95,7 @@ pure("hostile documents are refused by the member", () => {
   }
 });
 
-pure("annotations of other tools are theirs", () => {
+pure("other tools' annotations are ignored", () => {
   const many = Object.fromEntries(Array.from({ length: 1_000 }, (_, index) => [`note-${index}`, "x".repeat(9_000)]));
   assertEquals(manifestOf({ annotations: { ...many, [OCI_ARCH_ANNOTATION]: "x86_64" } }).annotations, {
     [OCI_ARCH_ANNOTATION]: "x86_64",
@@ -147,7 +147,7 @@ pure("an index must have exactly one agent for the platform", () => {
   );
 });
 
-pure("lists and media types at their limits", () => {
+pure("lists and media types are accepted up to their limits", () => {
   const layer = { mediaType: AGENT_LAYER_TYPE, digest: `sha256:${SHA256}`, size: 1 };
   const taken = (fn: () => unknown) => {
     try {

@@ -10,7 +10,7 @@ function problemOf(text: string): string {
   return "problem" in parsed ? parsed.problem : "none";
 }
 
-pure("parseOciReference() takes hosts, ports and addresses apart", () => {
+pure("parseOciReference() parses hosts, ports and addresses", () => {
   const hosts = [
     "registry.example",
     "registry.example:5000",
@@ -33,7 +33,7 @@ pure("parseOciReference() takes hosts, ports and addresses apart", () => {
   );
 });
 
-pure("parseOciReference() says what is wrong", () => {
+pure("parseOciReference() explains an invalid reference", () => {
   const cases: readonly (readonly [string, string])[] = [
     ["https://host/a:b", "must begin with oci://"],
     ["OCI://host/a:b", "must begin with oci://"],
@@ -69,7 +69,7 @@ pure("parseOciReference() refuses hosts, repositories and tags that could become
   }
 });
 
-pure("a repository and a tag at their limits", () => {
+pure("a repository and a tag are accepted up to their limits", () => {
   for (const extra of [-1, 0, 1]) {
     const repository = "a".repeat(OCI_REPOSITORY_MAX_CHARS + extra);
     const tag = "b".repeat(OCI_TAG_MAX_CHARS + extra);
@@ -78,7 +78,7 @@ pure("a repository and a tag at their limits", () => {
   }
 });
 
-pure("a text that is made to keep a pattern busy is answered at once", () => {
+pure("input crafted for regex backtracking is handled at once", () => {
   const startedMs = performance.now();
   for (const part of ["a-", "a_", "a.", "a/", "a--", "-"]) {
     problemOf(`oci://host/${part.repeat(1_000)}:b`);

@@ -11,7 +11,7 @@ function verdict(groups: readonly string[], selector: PlacementRule["targetSelec
   return placement.placed ? "placed" : placement.reason;
 }
 
-pure("place(): one group is enough, none is not", () => {
+pure("place() requires at least one matching group", () => {
   assertEquals(verdict(["production"], {}), "placed");
   assertEquals(verdict(["staging", "eu"], {}), "placed");
   assertEquals(verdict(["staging"], {}), "NotInAllowedGroup");
@@ -20,7 +20,7 @@ pure("place(): one group is enough, none is not", () => {
   assertEquals(verdict(["Production"], {}), "NotInAllowedGroup");
 });
 
-pure("place(): labels are a conjunction, and an empty selector matches every authorized device", () => {
+pure("place() requires all labels, and an empty selector matches every authorized device", () => {
   assertEquals(verdict(["eu"], { matchLabels: {} }), "placed");
   assertEquals(verdict(["eu"], { matchLabels: { site: "basel" } }), "placed");
   assertEquals(verdict(["eu"], { matchLabels: { site: "basel", "device-id": "device-1" } }), "placed");
@@ -32,7 +32,7 @@ pure("place(): labels are a conjunction, and an empty selector matches every aut
   assertEquals(verdict(["eu"], { matchLabels: { constructor: String(Object) } }), "LabelsDiffer");
 });
 
-pure("place(): matchExpressions fails closed, whatever it holds and whoever asks", () => {
+pure("place() fails closed on any matchExpressions", () => {
   for (const matchExpressions of [[], null, {}, [{ key: "site", operator: "Exists" }], "x", false]) {
     assertEquals(verdict(["eu"], { matchExpressions }), "MatchExpressionsUnsupported");
     assertEquals(verdict(["none"], { matchExpressions, matchLabels: { no: "no" } }), "MatchExpressionsUnsupported");
@@ -41,7 +41,7 @@ pure("place(): matchExpressions fails closed, whatever it holds and whoever asks
   }
 });
 
-pure("selector: strict in every field, labels at their limit", () => {
+pure("a selector validates every field, and limits its labels", () => {
   const document = { matchLabels: { site: "basel" }, matchExpressions: [] };
   assertStrictDecoder(targetSelector, document, { anything: ["matchExpressions"] });
   const many = (count: number) => ({
@@ -51,7 +51,7 @@ pure("selector: strict in every field, labels at their limit", () => {
   assertRejected(targetSelector, many(LABELS_MAX + 1), "matchLabels");
 });
 
-pure("allowedGroups: one to the limit, none twice", () => {
+pure("allowedGroups needs at least one group, at most the limit, and no duplicates", () => {
   const of = (count: number) => Array.from({ length: count }, (_, index) => `g${index}`);
   for (const count of [1, GROUPS_MAX - 1, GROUPS_MAX]) assertEquals(allowedGroups(of(count), "").length, count);
   assertRejected(allowedGroups, [], "", "none", "at least 1");

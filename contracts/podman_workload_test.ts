@@ -11,13 +11,13 @@ const minimal = { name: "app", image: "localhost/app:1" };
 const problem = (value: unknown) => assertThrows(() => podmanV0(value, "podmanV0"), FleetError).message;
 const workloadOf = (...containers: unknown[]) => ({ containers });
 
-pure("podmanV0: strict in every field of every container", () => {
+pure("podmanV0 validates every field of every container", () => {
   assertStrictDecoder(podmanV0, workload);
   assertStrictDecoder(workloadContainer, { ...app, ...worker });
   assertEquals(podmanV0(workload, ""), podmanV0(structuredClone(workload), ""));
 });
 
-pure("podmanV0: an image has a registry, and a tag or a digest", () => {
+pure("podmanV0 requires an image to have a registry, and a tag or a digest", () => {
   const digest = `@sha256:${"a".repeat(64)}`;
   for (
     const good of [
@@ -48,7 +48,7 @@ pure("podmanV0: an image has a registry, and a tag or a digest", () => {
   ) assertRejected(image, bad, "");
 });
 
-pure("podmanV0: names of containers, users, variables and volumes", () => {
+pure("podmanV0 validates the names of containers, users, variables and volumes", () => {
   for (const bad of ["", "A", "a_b", "a.b", "-a", "a-", "a/b", "a".repeat(64)]) assertRejected(containerName, bad, "");
   containerName("a".repeat(63), "");
   for (const user of ["root", "1000", "1000:1000", "app:app"]) workloadContainer({ ...minimal, user }, "");
@@ -71,7 +71,7 @@ pure("podmanV0: names of containers, users, variables and volumes", () => {
   }
 });
 
-pure("podmanV0: what excludes one another", () => {
+pure("podmanV0 rejects mutually exclusive settings", () => {
   const port = { containerPort: 80, hostPort: 80 };
   for (const networkMode of ["host", "none"]) {
     assertEquals(
@@ -199,14 +199,14 @@ const LIMITS: readonly [string, number, (count: number) => unknown][] = [
 ];
 
 for (const [name, limit, of] of LIMITS) {
-  pure(`podmanV0: ${name}: ${limit}, one below and one above`, () => {
+  pure(`podmanV0 limits ${name} to ${limit}`, () => {
     podmanV0(of(limit - 1), "");
     podmanV0(of(limit), "");
     assertThrows(() => podmanV0(of(limit + 1), ""), FleetError);
   });
 }
 
-pure("podmanV0: ports are 1 to 65535", () => {
+pure("podmanV0 accepts ports from 1 to 65535", () => {
   for (const port of [1, 2, limits.PORT_MAX - 1, limits.PORT_MAX]) {
     publishedPort({ containerPort: port, hostPort: port }, "");
   }

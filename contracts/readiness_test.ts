@@ -9,7 +9,7 @@ import {
 } from "./readiness.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("readiness: every step is written and read back, whatever the message", () => {
+pure("every readiness step round-trips, whatever the message", () => {
   for (const step of READINESS_STEPS) {
     for (const message of ["waits", "", "[nats] nested", "two\nlines", "x".repeat(2_000), "😀".repeat(600)]) {
       const text = formatReadinessStatus(step, message);
@@ -21,7 +21,7 @@ pure("readiness: every step is written and read back, whatever the message", () 
   }
 });
 
-pure("readiness: a text exactly at the limit stays whole", () => {
+pure("a readiness text exactly at the limit is not truncated", () => {
   const start = "[nats] ".length;
   for (const chars of [STATUS_TEXT_MAX_CHARS - 1, STATUS_TEXT_MAX_CHARS]) {
     assertEquals(formatReadinessStatus("nats", "x".repeat(chars - start)).length, chars);
@@ -38,7 +38,7 @@ pure("readinessStepOf() finds no step in any other text", () => {
   }
 });
 
-pure("readiness: what says nothing about the binary is listed, what does is not", () => {
+pure("only readiness steps that say nothing about the binary count as environment steps", () => {
   for (const step of ENVIRONMENT_STEPS) assert(READINESS_STEPS.includes(step));
   for (const step of ["lock", "config", "updater", "version", "ready"] as const) {
     assert(!ENVIRONMENT_STEPS.has(step), step);

@@ -6,13 +6,13 @@ import { pure } from "../testing/pure.ts";
 
 const [ready] = device.status.conditions;
 
-pure("metadata and conditions: strict in every field", () => {
+pure("metadata and conditions validate every field", () => {
   const annotations = { [IDENTITY_ANNOTATION]: `web/${device.metadata.uid}/-2` };
   assertStrictDecoder(storedMetadata, { ...device.metadata, annotations });
   assertStrictDecoder(condition, ready);
 });
 
-pure("metadata: names at their limit, uid and generation from the store only in their form", () => {
+pure("metadata limits names, and checks the format of uid and generation", () => {
   const named = (chars: number) => ({ ...device.metadata, name: "n".repeat(chars) });
   for (const chars of [1, RESOURCE_NAME_MAX_CHARS - 1, RESOURCE_NAME_MAX_CHARS]) storedMetadata(named(chars), "");
   assertRejected(storedMetadata, named(RESOURCE_NAME_MAX_CHARS + 1), "name");
@@ -20,7 +20,7 @@ pure("metadata: names at their limit, uid and generation from the store only in 
   assertRejected(storedMetadata, { ...device.metadata, generation: 0 }, "generation");
 });
 
-pure("conditions: up to the limit, and the status is one of three words", () => {
+pure("conditions are limited in number, and their status is one of three values", () => {
   for (const count of [0, CONDITIONS_MAX - 1, CONDITIONS_MAX]) conditions(Array(count).fill(ready), "");
   assertRejected(conditions, Array(CONDITIONS_MAX + 1).fill(ready), "");
   for (const status of ["True", "False", "Unknown"]) condition({ ...ready, status }, "");

@@ -14,7 +14,7 @@ import {
 } from "./system_upgrade.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("system attempt and status: strict in every field", () => {
+pure("a system attempt and status validate every field", () => {
   assertStrictDecoder(systemUpgradeAttempt, systemAttempt);
   // One that failed can have all but the heartbeat, which the one that succeeded has.
   assertStrictDecoder(systemUpgradeStatus, {
@@ -24,7 +24,7 @@ pure("system attempt and status: strict in every field", () => {
   });
 });
 
-pure("system attempt: its id is the run's", () => {
+pure("a system attempt has its run's ID", () => {
   const other = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4e";
   assertRejected(systemUpgradeAttempt, { ...systemAttempt, attemptId: other }, "attemptId");
   assertRejected(systemUpgradeAttempt, { ...systemAttempt, runId: other }, "attemptId");
@@ -32,23 +32,23 @@ pure("system attempt: its id is the run's", () => {
   assertEquals(systemUpgradeAttempt(systemAttempt, "").runId, runId);
 });
 
-pure("system attempt: what a run cannot say is not taken from it", () => {
+pure("a system attempt ignores options that a run cannot set", () => {
   const bold = { ...systemAttempt, packages: ["vim"], reboot: "now" };
   assertEquals(systemUpgradeAttempt(bold, ""), systemAttempt);
 });
 
-pure("system phases: the last two are terminal", () => {
+pure("the last two system phases are terminal", () => {
   assertEquals(SYSTEM_UPGRADE_PHASES.filter(isTerminalSystemPhase), ["succeeded", "failed"]);
 });
 
-pure("system reasons: every one is valid in a status, and a newer one can be read", () => {
+pure("every system reason is valid in a status, and a newer one can be read", () => {
   assertEquals(new Set(SYSTEM_UPGRADE_REASONS).size, SYSTEM_UPGRADE_REASONS.length);
   for (const reason of [...SYSTEM_UPGRADE_REASONS, "SomethingNewer"]) {
     assertEquals(systemUpgradeStatus({ ...systemFailed, reason }, "").reason, reason);
   }
 });
 
-pure("package names: as dpkg has them", () => {
+pure("package names follow dpkg's rules", () => {
   for (const name of ["libc6", "g++-12", "libstdc++6:armhf", "0ad", "linux-image-6.12.57+deb13-amd64"]) {
     assertEquals(packageName(name, ""), name);
   }
@@ -62,7 +62,7 @@ pure("package names: as dpkg has them", () => {
   assertRejected(packageGroup, { count: 500, names: Array(PACKAGES_NAMED_MAX + 1).fill("vim") }, "names");
 });
 
-pure("command report: bounded as a whole", () => {
+pure("a command report has a total size limit", () => {
   // A control character takes six bytes in JSON.
   const line = (chars: number) => "\u0001".repeat(chars);
   const report = (last: number) => ({

@@ -25,11 +25,11 @@ import {
 } from "./task_run.ts";
 import { pure } from "../testing/pure.ts";
 
-pure("task run: the status is strict in every field", () => {
+pure("a task run's status validates every field", () => {
   assertStrictDecoder(taskRunStatus, taskRun.status);
 });
 
-pure("task run: every member of the spec is needed, and of its type", () => {
+pure("a task run's spec requires every member, with the right type", () => {
   for (const name of ["allowedGroups", "targetSelector", "deadlineSeconds", "systemUpgradeV1"]) {
     const { [name]: _, ...rest } = taskRun.spec as Record<string, unknown>;
     assertRejected(taskRunSpec, rest, name);
@@ -38,7 +38,7 @@ pure("task run: every member of the spec is needed, and of its type", () => {
   assertEquals(taskRunSpec(taskRun.spec, ""), taskRun.spec);
 });
 
-pure("task run: the deadline is bounded", () => {
+pure("a task run's deadline is bounded", () => {
   const withDeadline = (deadlineSeconds: number) => ({ ...taskRun.spec, deadlineSeconds });
   for (
     const deadline of [
@@ -53,7 +53,7 @@ pure("task run: the deadline is bounded", () => {
   }
 });
 
-pure("task run: systemUpgradeV1 is exactly empty, wherever it is read", () => {
+pure("a task run's systemUpgradeV1 must be empty, wherever it is read", () => {
   assertEquals(emptyPolicy({}, "systemUpgradeV1"), {});
   assertRejected(emptyPolicy, { packages: ["vim"] }, "packages");
   const named = { ...taskRun.spec, systemUpgradeV1: { reboot: false } };
@@ -63,19 +63,19 @@ pure("task run: systemUpgradeV1 is exactly empty, wherever it is read", () => {
   assertEquals(decodeProblems(taskRunSpec, named).map(({ field }) => field), ["systemUpgradeV1.reboot"]);
 });
 
-pure("task run: what a person adds to a spec is named", () => {
+pure("a task run's spec names unknown members", () => {
   const problems = decodeProblems(taskRunSpec, { ...taskRun.spec, concurrency: 5 });
   assertEquals(problems.map(({ field }) => field), ["concurrency"]);
 });
 
-pure("task run: phases and reasons are closed lists", () => {
+pure("a task run's phases and reasons are closed lists", () => {
   assertEquals(TASK_RUN_PHASES.filter(isTerminalRun), ["Complete", "Failed"]);
   for (const reason of TASK_RUN_REASONS) taskRunStatus({ ...taskRun.status, reason }, "");
   assertRejected(taskRunStatus, { ...taskRun.status, reason: "Other" }, "reason");
   assertRejected(taskRunStatus, { ...taskRun.status, phase: "Cancelled" }, "phase");
 });
 
-pure("task plan: manifest and chunk are strict in every field", () => {
+pure("a task plan's manifest and chunk validate every field", () => {
   const targetSelector = { ...planManifest.spec.targetSelector, matchExpressions: [] };
   const full = { ...planManifest, spec: { ...planManifest.spec, targetSelector } };
   assertStrictDecoder(taskPlanManifest, full, { anything: ["spec.targetSelector.matchExpressions"] });
@@ -83,14 +83,14 @@ pure("task plan: manifest and chunk are strict in every field", () => {
   assertStrictDecoder(taskLeftOut, leftOut);
 });
 
-pure("task plan: a manifest has a target at least, and no more canaries than targets", () => {
+pure("a task plan's manifest has at least one target, and no more canaries than targets", () => {
   assertEquals(taskPlanManifest({ ...planManifest, canaries: 3 }, "").canaries, 3);
   assertRejected(taskPlanManifest, { ...planManifest, canaries: 4 }, "canaries");
   assertRejected(taskPlanManifest, { ...planManifest, targets: 0 }, "targets");
   assertRejected(taskPlanManifest, { ...planManifest, chunks: [] }, "chunks");
 });
 
-pure("task plan: bounds of chunks", () => {
+pure("a task plan's chunks are bounded", () => {
   const [digest] = planManifest.chunks;
   for (const count of [TASK_PLAN_CHUNKS_MAX - 1, TASK_PLAN_CHUNKS_MAX]) {
     assertEquals(taskPlanManifest({ ...planManifest, chunks: Array(count).fill(digest) }, "").chunks.length, count);
@@ -111,7 +111,7 @@ pure("task plan: bounds of chunks", () => {
   assert(TASK_LEFT_OUT_DOCUMENTS_MAX >= TASK_PLAN_CHUNKS_MAX + LEFT_OUT_REASONS.length);
 });
 
-pure("task history: a record is read back, and its counts are needed", () => {
+pure("a task history record round-trips, and requires its counts", () => {
   assertEquals(taskHistoryRecord(historyRecord, ""), historyRecord);
   for (const name of ["runId", "name", "spec", "phase", "reason", "targets", "lateFailed", "completedAt"]) {
     const { [name]: _, ...rest } = { ...historyRecord } as Record<string, unknown>;

@@ -51,7 +51,7 @@ const state: UpdaterState = {
   },
 };
 
-pure("request: status, and upgrade with the attempt as it came", () => {
+pure("a request is status, or upgrade with its attempt unchanged", () => {
   assertEquals(updaterRequest({ protocol: 1, request: "status", more: 1 }, ""), { request: "status" });
   const upgrade = updaterRequest({ protocol: 1, request: "upgrade", attempt: newerAttempt }, "");
   if (upgrade.request !== "upgrade") throw new Error("not an upgrade");
@@ -64,7 +64,7 @@ pure("request: status, and upgrade with the attempt as it came", () => {
   assertRejected(updaterRequest, { ...asking, agentVersion: "latest" }, "agentVersion");
 });
 
-pure("request: every problem names its field", () => {
+pure("an invalid request names the field", () => {
   const bad: [unknown, string][] = [
     [{}, "protocol"],
     [{ protocol: 1 }, "request"],
@@ -95,7 +95,7 @@ pure("request: every problem names its field", () => {
   );
 });
 
-pure("response parts: strict in every field", () => {
+pure("the parts of a response validate every field", () => {
   assertStrictDecoder(updaterRefusal, refusal);
   assertStrictDecoder(attemptOutcome, outcome);
   const { transaction, ...rest } = state;
@@ -117,7 +117,7 @@ pure("response parts: strict in every field", () => {
   assertStrictDecoder(updaterState, everyMember, { nullable: ["transaction"] });
 });
 
-pure("response: written and read back", () => {
+pure("a response round-trips", () => {
   const responses = [
     { ok: true, state },
     { ok: true, state: { ...state, transaction: null }, outcome },
@@ -129,14 +129,14 @@ pure("response: written and read back", () => {
   }
 });
 
-pure("response: what is missing depends on ok", () => {
+pure("a response's required members depend on ok", () => {
   assertRejected(updaterResponse, { protocol: 1, ok: true }, "state");
   assertRejected(updaterResponse, { protocol: 1, ok: false }, "error");
   assertRejected(updaterResponse, { protocol: 1, ok: "true", state }, "ok");
   assertRejected(updaterResponse, { ok: true, state }, "protocol");
 });
 
-pure("codes: every one is read; a newer updater's is read as a fault of it, with what is to be done", () => {
+pure("every code is read, and a newer updater's code becomes an updater fault with advice", () => {
   for (const code of UPDATER_ERROR_CODES) assertEquals(updaterRefusal({ ...refusal, code }, "").code, code);
   const newer = { ...refusal, code: "E_MOON", failureClass: "weather", retryable: true, moon: "full" };
   assertEquals(updaterRefusal(newer, ""), {
@@ -147,7 +147,7 @@ pure("codes: every one is read; a newer updater's is read as a fault of it, with
   });
 });
 
-pure("durable phases: every one is read, no other", () => {
+pure("every durable phase is accepted, and no other", () => {
   const phased = object({ state: updaterState });
   for (const phase of DURABLE_PHASES) phased({ state: { ...state, transaction: { ...state.transaction, phase } } }, "");
   const odd = { state: { ...state, transaction: { ...state.transaction, phase: "complete" } } };
@@ -162,7 +162,7 @@ function withUnknown(value: unknown): unknown {
   return { ...Object.fromEntries(entries), fromLater: { depth: [1, null] } };
 }
 
-pure("an old agent reads a newer updater: unknown members, capabilities, reasons, classes and stages", () => {
+pure("an old agent reads a newer updater's unknown members, capabilities, reasons, classes and stages", () => {
   const newer = {
     ...state,
     capabilities: ["https", "oci", "torrent", "AptFullUpgradeV9"],
@@ -195,7 +195,7 @@ pure("an old agent reads a newer updater: unknown members, capabilities, reasons
   }
 });
 
-pure("a new agent reads an old updater: what is optional today was not there once", () => {
+pure("a new agent reads an old updater's response without today's optional members", () => {
   const { postMortem: _, drainMs: __, bootId: ___, invocationId: ____, journalUnit: _____, ...status } =
     statusRolledBack;
   const older = { ...state, capabilities: [], transaction: { ...state.transaction, status } };
@@ -203,7 +203,7 @@ pure("a new agent reads an old updater: what is optional today was not there onc
   assertEquals(response, { ok: true, state: older });
 });
 
-pure("an old updater reads a newer agent: unknown members are ignored, and bound by the attempt's digest", () => {
+pure("an old updater ignores a newer agent's unknown members, but the digest covers them", () => {
   assertEquals(updaterRequest({ protocol: 1, request: "status", language: "en" }, ""), { request: "status" });
   const request = updaterRequest({ protocol: 1, request: "upgrade", attempt: newerAttempt, hurry: true }, "");
   if (request.request !== "upgrade") throw new Error("not an upgrade");
@@ -211,7 +211,7 @@ pure("an old updater reads a newer agent: unknown members are ignored, and bound
   assertEquals(request.document, newerAttempt);
 });
 
-pure("system upgrade: the document is kept as it came, and an older reader takes a newer state", () => {
+pure("a system upgrade request is kept unchanged, and an older reader accepts a newer state", () => {
   const newer = { ...systemAttempt, window: "night" };
   const request = updaterRequest({ protocol: 1, request: "system-upgrade", attempt: newer }, "");
   assertEquals(request, { request: "system-upgrade", attempt: systemAttempt, document: newer });

@@ -11,7 +11,7 @@ function problems(...containers: Record<string, unknown>[]): string[] {
   return workloadProblems(workload, "podmanV0").map(({ message }) => message);
 }
 
-pure("workloadProblems(): no volume shows what belongs to the fleet or to Podman", () => {
+pure("workloadProblems() rejects a volume that exposes the fleet's or Podman's files", () => {
   const bind = (source: string) => ({ type: "bind", source, target: `/t${source}` });
   const ending = ", which no container may mount: it exposes the device's login or sockets";
   assertEquals(problems({ volumes: [bind("/etc/shop"), bind("/etc/harmony-fleet")] }, { volumes: [bind("/run")] }), [
@@ -21,7 +21,7 @@ pure("workloadProblems(): no volume shows what belongs to the fleet or to Podman
   assertEquals(problems({ volumes: [{ type: "named", source: "run", target: "/run" }] }), []);
 });
 
-pure("workloadProblems(): a port on the wildcard address overlaps every address", () => {
+pure("workloadProblems() treats a wildcard port as overlapping every address", () => {
   const port = (hostIp?: string, more = {}) => ({
     containerPort: 80,
     hostPort: 80,
@@ -47,7 +47,7 @@ pure("workloadProblems(): a port on the wildcard address overlaps every address"
   assertEquals(problems({ ports: [port()] }, { ports: [port("::1")] }).length, 1);
 });
 
-pure("workloadProblems(): hostIp must be an IP address", () => {
+pure("workloadProblems() requires hostIp to be an IP address", () => {
   const ports = (hostIp: string) => ({ ports: [{ containerPort: 80, hostPort: 80, hostIp }] });
   for (const hostIp of ["999.1.2.3", "10.0.0", "dead"]) {
     assertEquals(problems(ports(hostIp)), [`podmanV0.containers[0].ports[0].hostIp: ${hostIp} is not an IP address`]);
@@ -57,7 +57,7 @@ pure("workloadProblems(): hostIp must be an IP address", () => {
   assertEquals(containers[0]?.ports?.[0]?.hostIp, "fe80::1");
 });
 
-pure("exposedPath(): the fleet's own folders, what is in them, and every folder around them", () => {
+pure("exposedPath() finds the fleet's folders, their contents and their ancestors", () => {
   const exposed = {
     "/etc/harmony-fleet": "/etc/harmony-fleet",
     "/etc/harmony-fleet/": "/etc/harmony-fleet",
@@ -77,7 +77,7 @@ pure("exposedPath(): the fleet's own folders, what is in them, and every folder 
   }
 });
 
-pure("exposedPath(): any other path may be mounted", () => {
+pure("exposedPath() allows any other path", () => {
   for (
     const path of [
       "/etc/shop",
@@ -95,7 +95,7 @@ pure("exposedPath(): any other path may be mounted", () => {
   assertEquals(exposedPath("/srv/etc", protectedPaths("/srv")), "/srv/etc/harmony-fleet");
 });
 
-pure("canonicalIp(): every spelling of an address is the same one", () => {
+pure("canonicalIp() maps every spelling of an address to one form", () => {
   for (const same of [["FE80::1", "fe80:0:0::1"], ["::1", "0:0:0:0:0:0:0:1"], ["::ffff:10.0.0.1", "10.0.0.1"]]) {
     const [first = "", second = ""] = same.map(canonicalIp);
     assert(first !== "", same.join());
@@ -104,7 +104,7 @@ pure("canonicalIp(): every spelling of an address is the same one", () => {
   assertNotEquals(canonicalIp("10.0.0.1"), canonicalIp("10.0.0.2"));
 });
 
-pure("canonicalIp(): invalid addresses", () => {
+pure("canonicalIp() rejects invalid addresses", () => {
   const wrong = [
     "999.1.2.3",
     "10.0.0",
@@ -125,7 +125,7 @@ pure("canonicalIp(): invalid addresses", () => {
   }
 });
 
-pure("isEveryAddress(): nothing, and both wildcards in any spelling", () => {
+pure("isEveryAddress() is true for no address, and both wildcards in any spelling", () => {
   for (const every of ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0", "::ffff:0.0.0.0"]) assert(isEveryAddress(every), every);
   for (const one of ["127.0.0.1", "::1", "dead"]) assert(!isEveryAddress(one), one);
 });

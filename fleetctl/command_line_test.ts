@@ -89,7 +89,7 @@ Deno.test("fleetctl takes a timeout up to its limit", async () => {
   }
 });
 
-Deno.test("fleetctl says what is wrong with a line, and guesses what was meant", async () => {
+Deno.test("fleetctl explains an invalid command line, and suggests a correction", async () => {
   const cases: Record<string, string> = {
     "gte devices": "unknown command 'gte'",
     "get devics": "did you mean devices?",

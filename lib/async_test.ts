@@ -10,7 +10,7 @@ async function isOver(pause: Promise<void>): Promise<boolean> {
   return over;
 }
 
-Deno.test("a pause ends at its time, by a wake-up, or with its signal, and leaves no sleep behind", async () => {
+Deno.test("a pause ends on timeout, wake-up or abort, and leaves no timer behind", async () => {
   const clock = new FakeClock();
   const wakeUp = new WakeUp(clock);
   const { signal } = new AbortController();
@@ -63,7 +63,7 @@ Deno.test("a backoff doubles up to its ceiling, starts over after a reset, and e
   assertEquals(await isOver(backoff.pause(AbortSignal.abort())), true);
 });
 
-Deno.test("work that renews its slice lets timers have their turn", async () => {
+Deno.test("work that renews its slice lets timers fire", async () => {
   let fired = false;
   setTimeout(() => fired = true, 0);
   const slice = new EventLoopSlice(5);

@@ -7,7 +7,7 @@ import { EXIT_QUARANTINED } from "./commands/status.ts";
 
 const DEFAULTS = { root: "", config: undefined, output: "text", select: undefined, renewLedger: false } as const;
 
-Deno.test("parseCommandLine() reads what there is to ask for", () => {
+Deno.test("parseCommandLine() parses every command", () => {
   for (const command of ["serve", "status", "idle", "repair"] as const) {
     assertEquals(parseCommandLine([command]), { ...DEFAULTS, command });
   }
@@ -45,7 +45,7 @@ Deno.test("parseCommandLine() refuses everything else in one line", () => {
   }
 });
 
-Deno.test("the help has every exit code", () => {
+Deno.test("the help lists every exit code", () => {
   for (const code of [...Object.values(EXIT_CODES), EXIT_QUARANTINED, EXIT_ACTIVE]) {
     assert(new RegExp(`^  ${code} +\\S`, "m").test(HELP_TEXT), `${code}`);
   }

@@ -35,7 +35,7 @@ const BOUNDS = {
   socketReadTimeoutMs: SOCKET_READ_TIMEOUT_MS,
 };
 
-Deno.test("updaterConfig takes a device and its service manager, and needs no more", () => {
+Deno.test("updaterConfig requires only a device and its service manager", () => {
   assertEquals(problems(MINIMAL), []);
   assertEquals(problems({ ...MINIMAL, services: { kind: "systemd" }, bounds: BOUNDS }), []);
 });
@@ -58,7 +58,7 @@ Deno.test("updaterConfig names every error at once", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`updaterConfig with account names of ${ACCOUNT_NAME_MAX_CHARS + extra} characters`, () => {
+  Deno.test(`updaterConfig applies its limit to account names of ${ACCOUNT_NAME_MAX_CHARS + extra} characters`, () => {
     const name = "u".repeat(ACCOUNT_NAME_MAX_CHARS + extra);
     assertEquals(problems({ ...MINIMAL, agentUser: name, socketGroup: name }).length, extra > 0 ? 2 : 0);
   });
@@ -77,12 +77,12 @@ for (const [name, limitMs] of Object.entries(BOUNDS)) {
 const PASSWD = "root:x:0:0:root:/root:/bin/bash\nfleet-agent:x:990:991::/nonexistent:/usr/sbin/nologin\nbroken:x:a:b\n";
 const GROUP = "root:x:0:\nfleet-agent:x:991:\n";
 
-Deno.test("userIds() and groupId() find the numbers of a name", () => {
+Deno.test("userIds() and groupId() resolve a name to its IDs", () => {
   assertEquals(userIds(PASSWD, "fleet-agent"), { uid: 990, gid: 991 });
   assertEquals(groupId(GROUP, "fleet-agent"), 991);
 });
 
-Deno.test("userIds() and groupId() name the account that is not there", () => {
+Deno.test("userIds() and groupId() name a missing account", () => {
   assertThrows(() => userIds(PASSWD, "fleet"), FleetError, "user fleet");
   assertThrows(() => userIds(PASSWD, "broken"), FleetError, "user broken");
   assertThrows(() => groupId(GROUP, "wheel"), FleetError, "group wheel");

@@ -75,7 +75,7 @@ class Fixture {
   }
 }
 
-Deno.test("drain() of a plain stop admits nothing more, publishes and records nothing, and says STOPPING", async () => {
+Deno.test("drain() on a plain stop admits no work, publishes and records nothing, and sends STOPPING", async () => {
   const fixture = await new Fixture().prepare();
   await fixture.drain();
   assertEquals(fixture.gate.isOpen, false);

@@ -84,7 +84,7 @@ Deno.test("HeartbeatLoop beats at once, then at its interval", () =>
   }));
 
 for (const [random, offsetMs] of [[0, -HEARTBEAT_JITTER_MS], [1, HEARTBEAT_JITTER_MS]] as const) {
-  Deno.test(`HeartbeatLoop is ${offsetMs} ms off its interval at most`, () =>
+  Deno.test(`HeartbeatLoop deviates from its interval by at most ${offsetMs} ms`, () =>
     beating(async ({ clock, last }) => {
       await clock.advance(HEARTBEAT_INTERVAL_MS + offsetMs - 1);
       assertEquals((await last())?.sequence, 1);
@@ -93,7 +93,7 @@ for (const [random, offsetMs] of [[0, -HEARTBEAT_JITTER_MS], [1, HEARTBEAT_JITTE
     }, random));
 }
 
-Deno.test("HeartbeatLoop reports a change soon, and never faster than its smallest gap", () =>
+Deno.test("HeartbeatLoop reports a change promptly, but respects its minimum gap", () =>
   beating(async ({ clock, last, loop, set }) => {
     set({ attemptId: uuidOf(1), reason: "DiskLow", since: STARTED_AT }, "updater: away");
     loop.wake();
@@ -122,7 +122,7 @@ Deno.test("HeartbeatLoop sends nothing while NATS is down, and survives writes t
     assertEquals((await last())?.sequence, 3);
   }));
 
-Deno.test("HeartbeatLoop waits for a bucket that is not there, and beats when it is made", async () => {
+Deno.test("HeartbeatLoop waits for a missing bucket, and beats once it is created", async () => {
   const clock = new FakeClock();
   const bus = new MemoryBroker(() => clock.nowMs()).connect();
   let beats = 0;
@@ -167,7 +167,7 @@ Deno.test("Blockers lists each cause until it clears, and reports only changes",
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`Blockers with a text of ${DETAIL_MAX_CHARS + extra} characters`, () => {
+  Deno.test(`Blockers applies its length limit to a text of ${DETAIL_MAX_CHARS + extra} characters`, () => {
     const blockers = new Blockers();
     blockers.set("link", "y".repeat(DETAIL_MAX_CHARS + extra - 6));
     assertEquals(blockers.text()?.length, Math.min(DETAIL_MAX_CHARS, DETAIL_MAX_CHARS + extra));

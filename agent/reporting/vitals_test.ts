@@ -31,7 +31,7 @@ Deno.test("tokenExpiresMs() reads a token, alone or in a credentials file", () =
   assertEquals(tokenExpiresMs(file), 1_800_000_000_000);
 });
 
-Deno.test("tokenExpiresMs() is null for what does not expire or is no token", () => {
+Deno.test("tokenExpiresMs() returns null for a non-expiring token or a non-token", () => {
   for (const text of [jwt({}), jwt({ exp: "1" }), jwt({ exp: 0 }), jwt(null), jwt(1), "", "secret", "a.b.c", "a.!.c"]) {
     assertEquals(tokenExpiresMs(text), null);
   }
@@ -42,7 +42,7 @@ Deno.test("certificatesExpireMs() skips anything that is not a certificate", () 
   assertEquals(certificatesExpireMs("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"), null);
 });
 
-Deno.test("tokenExpiresMs() reads the longest file of secrets in linear time", () => {
+Deno.test("tokenExpiresMs() reads the largest secret file in linear time", () => {
   // Without a dot each letter could begin a token.
   const text = "a".repeat(SECRET_FILE_MAX_BYTES - 200);
   assertEquals(tokenExpiresMs(text), null);

@@ -111,7 +111,7 @@ Deno.test("DesiredStateFollower removes nothing when the bucket is recreated, sa
     assertEquals([held(), fixture.blockers.text()], ["23", undefined]);
   }));
 
-Deno.test("DesiredStateFollower keeps what it holds through an outage and catches up after it", () =>
+Deno.test("DesiredStateFollower keeps its state through an outage and catches up afterwards", () =>
   following(async (fixture, held) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);
@@ -133,7 +133,7 @@ Deno.test("DesiredStateFollower reports entries that cannot be read", () =>
     assertEquals(fixture.blockers.text()?.startsWith("desired-state: 1 entries are unreadable, including 1"), true);
   }));
 
-Deno.test("DesiredStateFollower tries again after a snapshot that did not complete, without another change", () =>
+Deno.test("DesiredStateFollower retries an incomplete snapshot without waiting for a change", () =>
   following(async (fixture, held) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);
@@ -145,7 +145,7 @@ Deno.test("DesiredStateFollower tries again after a snapshot that did not comple
     assertEquals([fixture.bus.breakNextSnapshot, held()], [false, "12"]);
   }));
 
-Deno.test("DesiredStateFollower holds no more than a device may have, and keeps what it holds then", () =>
+Deno.test("DesiredStateFollower keeps its state when a device's entry limit is exceeded", () =>
   following(async (fixture, held) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);

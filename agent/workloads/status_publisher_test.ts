@@ -86,7 +86,7 @@ function boardTest(name: string, test: (world: World, statuses: StatusPublisher)
   Deno.test(`StatusPublisher: ${name}`, () => World.use(test));
 }
 
-boardTest("writes each change once, and keeps the time since which the phase has held", async (world, statuses) => {
+boardTest("writes each change once, and keeps the time at which the phase began", async (world, statuses) => {
   statuses.show([READY], true);
   await world.clock.advance(1_000);
   const first = await world.status();
@@ -119,7 +119,7 @@ boardTest("a restarted agent adopts the published statuses without rewriting the
 });
 
 boardTest(
-  "deletes the status of what is gone, also of an earlier process, when the desired state is whole",
+  "deletes stale statuses, even an earlier process's, once the desired state is complete",
   async (world, statuses) => {
     await world.put(uuidOf(2), { ...READY, schema: 1 });
     statuses.show([READY], false);

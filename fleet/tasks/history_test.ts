@@ -16,7 +16,7 @@ const FACTS = {
   others: waveCounts({ targets: 2, released: 2, succeeded: 1 }),
 } as const;
 
-pure("historyRecord(): of an ended run only", () => {
+pure("historyRecord() records only a finished run", () => {
   assertEquals(historyRecord(RUN), null);
   const running = nextRunStatus(undefined, { ...FACTS, phase: "Running", reason: "AllReleased" });
   assertEquals(historyRecord({ ...RUN, status: running }), null);
@@ -31,7 +31,7 @@ pure("historyRecord(): of an ended run only", () => {
   ]);
 });
 
-pure("a deleted run: its record says so, and where its devices stood", () => {
+pure("a deleted run's record shows the deletion and its devices' states", () => {
   const record = deletedWhileRunning(planManifest, {
     deletedAtMs: 5_000,
     canaries: waveCounts({ targets: 1, released: 1, succeeded: 1 }),
@@ -47,14 +47,14 @@ pure("a deleted run: its record says so, and where its devices stood", () => {
   assertEquals([early.phase, early.reason, early.targets], ["Planning", "Deleted", 0]);
 });
 
-pure("lateFromMs(): at the deadline, or at the end where that came first", () => {
+pure("lateFromMs() is the deadline, or the run's end if that came first", () => {
   const ended = { ...deletedUnplanned(RUN, 5_000), expiresAt: "1970-01-01T00:00:06.000Z" };
   assertEquals(lateFromMs(ended), 5_000);
   assertEquals(lateFromMs({ ...ended, completedAt: "1970-01-01T00:00:08.000Z" }), 6_000);
   assertEquals(lateFromMs({ expiresAt: ended.expiresAt }), 6_000);
 });
 
-pure("isNewerRecord(): more late results, or an end after all", () => {
+pure("isNewerRecord() is true for more late results, or a newly finished run", () => {
   const record = (changes: Partial<TaskHistoryRecord>) => ({ ...deletedUnplanned(RUN, 5_000), ...changes });
   assertEquals(isNewerRecord(record({}), record({})), false);
   assertEquals(isNewerRecord(record({ lateFailed: 1 }), record({})), true);

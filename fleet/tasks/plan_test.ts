@@ -26,7 +26,7 @@ function readBack({ chunks, manifest }: PlanDocuments): TaskPlan {
   return reader.plan();
 }
 
-pure("a plan is read back as it was frozen, at every boundary of its chunks", () => {
+pure("a plan round-trips at every chunk boundary", () => {
   const size = TASK_PLAN_CHUNK_DEVICES_MAX;
   const cases: [canaries: number, others: number][] = [
     [0, 1],
@@ -62,7 +62,7 @@ pure("the largest plan has the most chunks, and each fits its bound", () => {
   assertEquals(taskPlanManifest(manifest, "").targets, FLEET_SIZE_MAX);
 });
 
-pure("a chunk that is gone, another one, or one of another run is a lost plan", () => {
+pure("a plan is lost if a chunk is missing, altered or from another run", () => {
   const { chunks: [chunk], manifest } = documentsOf(["c1"], ["d1", "d2"]);
   assert(chunk !== undefined);
   const foreign = documentsOf(["c1"], ["d1", "d3"]).chunks[0]?.bytes ?? null;
@@ -82,7 +82,7 @@ pure("a chunk that is gone, another one, or one of another run is a lost plan", 
   );
 });
 
-pure("ids are shared with what is in memory already", () => {
+pure("a loaded plan reuses the ID strings that are already in memory", () => {
   const { chunks: [chunk], manifest } = documentsOf([], ["d1", "d2"]);
   const shared = new Map([["d1", "d1"], ["d2", "d2"]]);
   const reader = new PlanReader(manifest);

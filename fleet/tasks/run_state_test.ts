@@ -39,7 +39,7 @@ function* everyState(): Generator<RunFacts> {
   }
 }
 
-pure("decideRun(): in every state the rules of the run hold", () => {
+pure("decideRun() keeps the run's invariants in every state", () => {
   let states = 0;
   for (const facts of everyState()) {
     states++;
@@ -82,7 +82,7 @@ const wave = (targets: number, released = 0, succeeded = 0, failed = 0): WaveCou
 });
 const none = wave(0);
 
-pure("decideRun(): the way of a run, step by step", () => {
+pure("decideRun() takes a run through each step", () => {
   const step = (canaries: WaveCounts, others: WaveCounts, nowMs = 0) =>
     decideRun({ nowMs, expiresAtMs: DEADLINE_MS, canaries, others });
   const wait = { kind: "wait", untilMs: DEADLINE_MS } as const;
@@ -98,7 +98,7 @@ pure("decideRun(): the way of a run, step by step", () => {
   assertEquals(step(wave(2, 2, 2), wave(3, 3, 3)), { kind: "complete" });
 });
 
-pure("decideRun(): without canaries all go at once; canaries alone are a whole run", () => {
+pure("decideRun() releases all at once without canaries, and completes a canary-only run", () => {
   const step = (canaries: WaveCounts, others: WaveCounts, nowMs = 0) =>
     decideRun({ nowMs, expiresAtMs: DEADLINE_MS, canaries, others });
   assertEquals(step(none, wave(3)), { kind: "release", wave: "others" });
@@ -106,7 +106,7 @@ pure("decideRun(): without canaries all go at once; canaries alone are a whole r
   assertEquals(step(wave(2, 2, 1, 1), none), { kind: "fail", reason: "CanaryFailed" });
 });
 
-pure("decideRun(): at the deadline", () => {
+pure("decideRun() ends a run at its deadline", () => {
   const at = (canaries: WaveCounts, others: WaveCounts) =>
     decideRun({ nowMs: DEADLINE_MS, expiresAtMs: DEADLINE_MS, canaries, others });
   assertEquals(at(wave(2, 2, 1), wave(3)), { kind: "fail", reason: "CanaryTimedOut" });
@@ -117,7 +117,7 @@ pure("decideRun(): at the deadline", () => {
   assertEquals(at(none, wave(3, 3, 3)), { kind: "complete" });
 });
 
-pure("decidePlanning(): unknown targets are not the same as no targets", () => {
+pure("decidePlanning() distinguishes unknown targets from no targets", () => {
   const decide = (targets: number | null, nowMs = 0) =>
     decidePlanning({ nowMs, expiresAtMs: DEADLINE_MS, targets, targetsMax: 10 });
   assertEquals(decide(null), { kind: "retry" });
@@ -132,7 +132,7 @@ pure("decidePlanning(): unknown targets are not the same as no targets", () => {
   }
 });
 
-pure("isAuthorized(): one group is enough, none is not, and a device that is gone is not", () => {
+pure("isAuthorized() requires an existing device with at least one matching group", () => {
   assert(isAuthorized(["a", "b"], ["b", "c"]));
   assert(!isAuthorized(["a"], ["b"]));
   assert(!isAuthorized(["a"], []));
@@ -156,7 +156,7 @@ const facts = (
   ...changes,
 });
 
-pure("nextRunStatus(): while it is planned there are no counts, and its error is gone when it runs", () => {
+pure("nextRunStatus() has no counts while planning, and clears its error once running", () => {
   const status = nextRunStatus(undefined, facts("Planning", "WaitingForGroups", { lastError: "d1: no groups" }));
   assertEquals(taskRunStatus(status, ""), status);
   assertEquals([status.targets, status.startedAt, status.completedAt, status.lastError], [
@@ -172,7 +172,7 @@ pure("nextRunStatus(): while it is planned there are no counts, and its error is
 });
 
 pure(
-  "nextRunStatus(): what no reason names stands in the condition alone, so that older readers take the status",
+  "nextRunStatus() puts an unlisted cause only in the condition, for older readers",
   () => {
     const waitsFor = "waiting for updaters to report their capabilities: d1";
     const waiting = nextRunStatus(undefined, facts("Planning", "WaitingForUpdaters", { waitsFor }));
@@ -184,7 +184,7 @@ pure(
   },
 );
 
-pure("runningReason(): a device counts as released only once it has an intent", () => {
+pure("runningReason() counts a device as released only once it has an intent", () => {
   const reason = (canaries: number[], others: number[]) => {
     const [wave, rest] = [canaries, others].map(([targets = 0, released = 0, succeeded = 0]) =>
       waveCounts({ targets, released, succeeded })
@@ -197,7 +197,7 @@ pure("runningReason(): a device counts as released only once it has an intent", 
   assertEquals(reason([2, 2, 2], [3, 3]), "AllReleased");
 });
 
-pure("nextRunStatus(): counts are of both waves", () => {
+pure("nextRunStatus() counts both waves", () => {
   const status = nextRunStatus(
     undefined,
     facts("Running", "AllReleased", {
@@ -219,7 +219,7 @@ pure("nextRunStatus(): counts are of both waves", () => {
   );
 });
 
-pure("nextRunStatus(): at the deadline, late and silent devices have failed, and unreleased ones have not", () => {
+pure("nextRunStatus() fails late and silent devices at the deadline, but not unreleased ones", () => {
   const waves = {
     canaries: waveCounts({ targets: 1, released: 1, succeeded: 1 }),
     others: waveCounts({ targets: 5, released: 4, succeeded: 1, failed: 1 }),
@@ -229,13 +229,13 @@ pure("nextRunStatus(): at the deadline, late and silent devices have failed, and
   assertEquals(nextRunStatus(undefined, facts("Failed", "TargetRevoked", waves)).failed, 1);
 });
 
-pure("nextRunStatus(): the conditions of a run that never started say why", () => {
+pure("nextRunStatus() explains in its conditions why a run never started", () => {
   const lastError = "not started: it was restored from a backup";
   const { conditions } = nextRunStatus(undefined, facts("Failed", "PlanLost", { lastError }));
   assertEquals(conditions?.slice(1).map(({ message }) => message), [lastError, `PlanLost: ${lastError}`]);
 });
 
-pure("nextRunStatus(): a selector that is not understood is reported in a condition", () => {
+pure("nextRunStatus() reports an unsupported selector in a condition", () => {
   const spec = { ...RUN.spec, targetSelector: { matchExpressions: [] } };
   const status = nextRunStatus(undefined, facts("Failed", "NoTargets", { spec }));
   assertEquals(status.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
@@ -243,13 +243,13 @@ pure("nextRunStatus(): a selector that is not understood is reported in a condit
   assertEquals(status.completedAt, "1970-01-01T00:00:02.000Z");
 });
 
-pure("nextRunStatus(): however many devices, the status has one size", () => {
+pure("nextRunStatus() has the same size for any number of devices", () => {
   const size = (targets: number) =>
     JSON.stringify(nextRunStatus(undefined, facts("Running", "AllReleased", { others: waveCounts({ targets }) })))
       .replaceAll(/\d+/g, "0").length;
   assertEquals(size(1), size(100_000));
 });
 
-pure("runDeadlineMs(): the creation plus the deadline", () => {
+pure("runDeadlineMs() adds the deadline to the creation time", () => {
   assertEquals(runDeadlineMs(taskRun({ createdAtMs: 5_000, spec: { deadlineSeconds: 60 } })), 65_000);
 });

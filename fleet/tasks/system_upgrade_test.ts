@@ -13,7 +13,7 @@ function judge(status: SystemUpgradeStatus, receivedAtMs = 9_000) {
   return readResult(systemUpgrade, { key: "", value, revision: 1, receivedAtMs, deleted: false }, KEY, DEADLINE_MS);
 }
 
-pure("system upgrade: every phase, before and at the deadline", () => {
+pure("system upgrade: every phase is judged before and at the deadline", () => {
   for (const phase of SYSTEM_UPGRADE_PHASES) {
     for (const atMs of [DEADLINE_MS - 1, DEADLINE_MS, DEADLINE_MS + 1]) {
       const result = judge({ ...systemSucceeded, phase }, atMs);
@@ -24,7 +24,7 @@ pure("system upgrade: every phase, before and at the deadline", () => {
   }
 });
 
-pure("system upgrade: a success counts with a heartbeat of another boot only", () => {
+pure("system upgrade: a success counts only with a heartbeat from a new boot", () => {
   const { firstHeartbeat, ...without } = systemSucceeded;
   assertEquals(judge(without).kind, "accepted");
   const bootId = systemSucceeded.summary?.bootIdBefore ?? "";
@@ -36,7 +36,7 @@ pure("system upgrade: a success counts with a heartbeat of another boot only", (
   assertEquals(judge(bare).kind, "succeeded");
 });
 
-pure("system upgrade: a status of another attempt, run or device says nothing", () => {
+pure("system upgrade: a status of another attempt, run or device is ignored", () => {
   const other = "7d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4e";
   for (const changes of [{ attemptId: other }, { runId: other }, { deviceId: "device-2" }]) {
     for (const status of [systemSucceeded, systemFailed]) {

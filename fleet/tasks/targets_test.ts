@@ -15,7 +15,7 @@ const device = (id: string, changes: Record<string, unknown> = {}) => ({
   ...changes,
 });
 
-pure("targetRole(): every way to be a target, and not to be one", () => {
+pure("targetRole() covers every way to be a target or not", () => {
   const canary = { "device-id": "d", site: "basel", canary: "true" };
   const cases: [ReturnType<typeof device>, string][] = [
     [device("d"), "other"],
@@ -37,13 +37,13 @@ pure("targetRole(): every way to be a target, and not to be one", () => {
   for (const [subject, role] of cases) assertEquals(targetRole(RULE, subject), role, JSON.stringify(subject));
 });
 
-pure("targetRole(): an empty selector takes every authorized device, matchExpressions none", () => {
+pure("targetRole() matches all authorized devices with an empty selector, none with matchExpressions", () => {
   const plain = device("d", { labels: { "device-id": "d" } });
   assertEquals(targetRole({ ...RULE, targetSelector: {} }, plain), "other");
   assertEquals(targetRole({ ...RULE, targetSelector: { matchExpressions: [] } }, plain), "unplaced");
 });
 
-pure("isCapable(): the updater itself must say so", () => {
+pure("isCapable() requires the updater itself to report the capability", () => {
   assertEquals([
     isCapable(systemUpgrade, CAPABLE),
     isCapable(systemUpgrade, ["https"]),
@@ -55,7 +55,7 @@ pure("isCapable(): the updater itself must say so", () => {
   ]);
 });
 
-pure("TargetCollector: the same targets in the same order, whatever order devices are added in", () => {
+pure("TargetCollector yields the same ordered targets for any insertion order", () => {
   const fleet = [
     device("d2"),
     device("d10", { labels: { "device-id": "d10", site: "basel", canary: "true" } }),
@@ -75,7 +75,7 @@ pure("TargetCollector: the same targets in the same order, whatever order device
   }
 });
 
-pure("knownCapabilities(): an agent that has not asked its updater yet takes nothing back that is known of it", () => {
+pure("knownCapabilities() keeps what is known while an agent has not yet asked its updater", () => {
   const cases = [
     [knownCapabilities(CAPABLE, ["https"], true), CAPABLE],
     [knownCapabilities([], CAPABLE, true), []],

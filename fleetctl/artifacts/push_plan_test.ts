@@ -16,7 +16,7 @@ const ARM = file("b", { form: "compiled", arch: "aarch64" });
 const SCRIPT = file("c", { form: "script" });
 const read = ({ bytes }: PushDocument) => ociDocument(JSON.parse(new TextDecoder().decode(bytes)), undefined);
 
-Deno.test("pushPlan() names one agent by its manifest, several by an index, and is the same each time", () => {
+Deno.test("pushPlan() is deterministic, and uses a manifest for one agent and an index for several", () => {
   const one = pushPlan([AMD], "1.4.0", []);
   const document = read(one.top);
   assertEquals(document.kind === "manifest" ? agentLayer(document.manifest).digest : "", `sha256:${AMD.sha256}`);
@@ -27,14 +27,14 @@ Deno.test("pushPlan() names one agent by its manifest, several by an index, and 
   assertEquals(two.manifests[0]?.digest, one.top.digest);
 });
 
-Deno.test("pushPlan() takes a script for every architecture, or for those that are named", () => {
+Deno.test("pushPlan() offers a script for all architectures, or only the named ones", () => {
   const archesOf = (...arches: ("x86_64" | "aarch64")[]) =>
     pushPlan([SCRIPT], "1.4.0", arches).agents.map(({ arch, form }) => `${arch} ${form}`);
   assertEquals(archesOf(), ["x86_64 script", "aarch64 script"]);
   assertEquals(archesOf("aarch64"), ["aarch64 script"]);
 });
 
-Deno.test("pushPlan() refuses what no device could take", () => {
+Deno.test("pushPlan() rejects an artifact that no device could use", () => {
   const problemOf = (files: PushFile[], ...arches: ("x86_64" | "aarch64")[]) => {
     const error = assertThrows(() => pushPlan(files, "1.4.0", arches), FleetError);
     assertEquals(error.code, "E_USAGE");
@@ -53,7 +53,7 @@ Deno.test("pushPlan() refuses what no device could take", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`pushPlan() with a file of ${ARTIFACT_MAX_BYTES + extra} bytes`, () => {
+  Deno.test(`pushPlan() applies its size limit to ${ARTIFACT_MAX_BYTES + extra} bytes`, () => {
     const push = () => pushPlan([file("a", AMD.kind, ARTIFACT_MAX_BYTES + extra)], "1.4.0", []);
     if (extra <= 0) assertEquals(push().agents.length, 1);
     else assertThrows(push, FleetError, "devices accept at most");

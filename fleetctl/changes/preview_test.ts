@@ -134,7 +134,7 @@ Deno.test("a running version cannot get another SHA-256, even if its release is 
   assertEquals(refused([input({ artifacts: [REBUILT] })], [], [device({ form: "compiled" })]), "");
 });
 
-Deno.test("a higher version, another architecture and a renewed URL are taken", () => {
+Deno.test("a higher version, another architecture and a renewed URL are accepted", () => {
   const aarch64 = { ...REBUILT, arch: "aarch64" } as const;
   const renewed = { ...ARTIFACT, url: `${ARTIFACT.url}?signature=tuesday` };
   assertEquals(refused([input({ version: "1.1.0+build.2", artifacts: [REBUILT] })], [stored()], [device({})]), "");

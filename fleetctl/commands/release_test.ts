@@ -42,7 +42,7 @@ async function writeStatus(store: ResourceStore, targets: number): Promise<void>
   );
 }
 
-Deno.test("changeRelease() gets through while the operator writes status, up to its bound", async () => {
+Deno.test("changeRelease() retries while the operator writes status, up to a limit", async () => {
   const { store, release } = await withRelease();
   let targets = 0;
   const busy = (times: number) => contended(store, times, () => writeStatus(store, ++targets));
@@ -75,7 +75,7 @@ Deno.test("changeRelease() reports a missing or concurrently deleted release", a
   assertEquals(await changeRelease(gone, "r", "pause"), { kind: "missing" });
 });
 
-Deno.test("changeRelease() retries once, whether a write without an answer happened or not", async () => {
+Deno.test("changeRelease() retries once, whether or not an unanswered write happened", async () => {
   for (const lost of ["applied", "not-applied"] as const) {
     for (const change of ["retry", "pause"] as const) {
       const { store, release, bus } = await withRelease();
@@ -121,7 +121,7 @@ function random(seed: number): (below: number) => number {
   };
 }
 
-Deno.test("the list behind a count has as many devices as the operator counts, whatever they are like", () => {
+Deno.test("the list behind a count matches the operator's count for any devices", () => {
   const seed = Math.floor(Math.random() * 2 ** 31);
   const next = random(seed);
   const counts = new ReleaseCounts();
@@ -203,7 +203,7 @@ Deno.test("release status and wait report a hold with the advice of describe", a
   assertEquals(JSON.parse((await runLine(fleet, `release status ${NAME} -o json`)).out).state, "Held");
 });
 
-Deno.test("release status exits with 0 only if this spec is everywhere", async () => {
+Deno.test("release status exits with 0 only if every target runs this spec", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.release("done", {}, sampleReleaseStatus({ targets: 1, current: 1 }));
   await fleet.release("outdated", {}, sampleReleaseStatus({ targets: 1, current: 1, observedGeneration: 0 }));

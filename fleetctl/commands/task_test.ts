@@ -162,7 +162,7 @@ Deno.test("task run warns when there are no canaries or no targets", async () =>
   assert(none.terminal.stdout.includes("The task would fail with NoTargets"));
 });
 
-Deno.test("task run: asks before more than one device, takes --yes, and refuses where nobody can be asked", async () => {
+Deno.test("task run confirms for several devices, accepts --yes, and refuses if it cannot prompt", async () => {
   const fleet = await sampleFleet();
   assertEquals((await assertRejects(() => run(fleet, {}, false), FleetError)).code, "E_NOT_CONFIRMED");
   const alone = await assertRejects(() => run(fleet, {}, null), FleetError);
@@ -229,7 +229,7 @@ Deno.test("apply previews and confirms a new task before it applies anything", a
   assertEquals((await apply(fleet, files)).terminal.stdout.split("\n")[0], "device/device-5 unchanged");
 });
 
-Deno.test("apply: --yes asks nothing, and neither does a run on one device; two of them reboot two", async () => {
+Deno.test("apply does not prompt with --yes or for one device, but counts two runs together", async () => {
   const fleet = await sampleFleet();
   const on = (id: string) => runSpec({ targetSelector: { matchLabels: { "device-id": id } } });
   const yes = await apply(fleet, [RUN_FILE("all", SPEC)], { yes: true });
@@ -244,14 +244,14 @@ Deno.test("apply: --yes asks nothing, and neither does a run on one device; two 
   assertEquals(none.terminal.questions, ["The task is expected to fail with NoTargets. Start it anyway?"]);
 });
 
-Deno.test("previewRun(): matchExpressions match nobody", async () => {
+Deno.test("previewRun() matches no device with matchExpressions", async () => {
   const fleet = await sampleFleet();
   const spec = runSpec({ targetSelector: { matchExpressions: [] } });
   const { targets, unauthorized } = previewRun(spec, await fleet.store.list("Device"));
   assertEquals([targets, unauthorized], [0, 0]);
 });
 
-Deno.test("describe: a selector that fails closed selects no device", async () => {
+Deno.test("describe shows that a selector that fails closed selects no device", async () => {
   const { fleet } = await fleetAfterRun();
   const spec = runSpec({ targetSelector: { matchExpressions: [] } });
   await fleet.store.create("TaskRun", { name: "expressions", labels: {}, spec });
@@ -261,7 +261,7 @@ Deno.test("describe: a selector that fails closed selects no device", async () =
   assert(/Selector: +no device: matchExpressions is not supported/.test(terminal.stdout), terminal.stdout);
 });
 
-Deno.test("get and describe: a run with its counts, its error and what to do next", async () => {
+Deno.test("get and describe show a run's counts, error and next step", async () => {
   const { fleet } = await fleetAfterRun();
   const shown = new MemoryTerminal();
   const target = { kind: "TaskRun", names: [], selector: {}, output: "table" } as const;
@@ -283,7 +283,7 @@ async function devices(fleet: MemoryFleet, phase: string, changes: Record<string
   return { code, out: terminal.stdout, err: terminal.stderr };
 }
 
-Deno.test("task devices: the list behind every count, and by reason", async () => {
+Deno.test("task devices lists the devices behind each count, and by reason", async () => {
   const { fleet } = await fleetAfterRun();
   const names = async (phase: string, changes = {}) =>
     (await devices(fleet, phase, changes)).out.replaceAll("device/device-", "").trim().split("\n").join();
@@ -359,7 +359,7 @@ Deno.test("task history lists finished and deleted tasks, newest first", async (
   assertEquals((await history(fleet)).code, 1);
 });
 
-Deno.test("task devices: a run without a plan, and one that does not exist", async () => {
+Deno.test("task devices handles a run without a plan, and a missing run", async () => {
   const fleet = await sampleFleet();
   assertEquals((await devices(fleet, "targets")).code, 3);
   await fleet.store.create("TaskRun", { name: "upgrade-lab", labels: {}, spec: SPEC });

@@ -51,7 +51,7 @@ Deno.test("connectionSettings() takes the login method from one source", () => {
   assertEquals(settings({}, environment, config).auth.kind, "password");
 });
 
-Deno.test("connectionSettings() refuses what contradicts itself, and says what to use", () => {
+Deno.test("connectionSettings() rejects contradictory settings, and says what to use", () => {
   assertEquals(problem({ user: "u" }), "--user requires a password: add --password-file");
   assertEquals(problem({}, { FLEETCTL_PASSWORD_FILE: "/p" }), "FLEETCTL_PASSWORD_FILE requires a user: add --user");
   assertEquals(

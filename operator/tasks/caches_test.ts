@@ -10,14 +10,14 @@ import { pure } from "../../testing/pure.ts";
 
 const OTHER = "8d2f4c1e-7d52-4a7e-9f5e-0d6f1a2b3c4d";
 
-pure("RunCache: a name that was recreated is another run, and the one before it is deleted", () => {
+pure("RunCache treats a recreated name as a new run, and the old one as deleted", () => {
   const cache = new RunCache();
   assertEquals(cache.put(taskRun()), [RUN_ID]);
   assertEquals(cache.put(taskRun({ uid: OTHER })), [RUN_ID, OTHER]);
   assertEquals([cache.run(RUN_ID), cache.isDeleted(RUN_ID), cache.run(OTHER)?.metadata.uid], [undefined, true, OTHER]);
 });
 
-pure("RunCache: a run that only vanished does not count as deleted", () => {
+pure("RunCache does not count a run that merely vanished as deleted", () => {
   const cache = new RunCache();
   cache.put(taskRun());
   assertEquals(cache.delete("upgrade", "vanished"), [RUN_ID]);
@@ -30,7 +30,7 @@ pure("RunCache: a run that only vanished does not count as deleted", () => {
   assertEquals(cache.delete("upgrade", "deleted"), []);
 });
 
-pure("RunCache: an answer brings back no run, and takes no name from another one", () => {
+pure("RunCache does not let a response revive a run or take another run's name", () => {
   const cache = new RunCache();
   cache.put(taskRun());
   cache.refresh(taskRun({ createdAtMs: 0 }));
@@ -43,7 +43,7 @@ pure("RunCache: an answer brings back no run, and takes no name from another one
   assertEquals([cache.run(RUN_ID), cache.run(OTHER)?.metadata.uid], [undefined, OTHER]);
 });
 
-pure("RunCache: a run that cannot be read is neither there nor deleted", () => {
+pure("RunCache treats an unreadable run as neither present nor deleted", () => {
   const cache = new RunCache();
   cache.put(taskRun());
   cache.putMalformed("upgrade");
@@ -52,7 +52,7 @@ pure("RunCache: a run that cannot be read is neither there nor deleted", () => {
   assertEquals([cache.malformed.has("upgrade"), cache.run(RUN_ID) !== undefined], [false, true]);
 });
 
-pure("RunCache: a run that was deleted or recreated while it could not be read is deleted all the same", () => {
+pure("RunCache notices that a run was deleted or recreated while it was unreadable", () => {
   const cache = new RunCache();
   cache.put(taskRun());
   cache.putMalformed("upgrade");

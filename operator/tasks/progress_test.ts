@@ -9,7 +9,7 @@ const ok: TaskResult = { kind: "succeeded", isLate: false };
 const failed = (error: string): TaskResult => ({ kind: "failed", isLate: false, error });
 const late: TaskResult = { kind: "succeeded", isLate: true };
 
-pure("RunProgress: devices move forward only, and are counted in their wave", () => {
+pure("RunProgress only moves devices forward, and counts them in their wave", () => {
   const progress = made();
   assertEquals(progress.counts.canaries, { targets: 2, released: 0, succeeded: 0, failed: 0 });
   progress.release("c1");
@@ -27,7 +27,7 @@ pure("RunProgress: devices move forward only, and are counted in their wave", ()
   ]);
 });
 
-pure("RunProgress: what is no target, or no result, changes nothing", () => {
+pure("RunProgress ignores non-targets and non-results", () => {
   const progress = made();
   progress.release("other");
   progress.take("other", ok, 1);
@@ -40,7 +40,7 @@ pure("RunProgress: what is no target, or no result, changes nothing", () => {
   ]);
 });
 
-pure("RunProgress: a late result is an end, and in no count but the released", () => {
+pure("RunProgress treats a late result as final, but counts it only as released", () => {
   const progress = made();
   progress.take("d1", late, 1);
   progress.take("d1", ok, 2);
@@ -48,7 +48,7 @@ pure("RunProgress: a late result is an end, and in no count but the released", (
   assertEquals([progress.stateOf("d1"), progress.hasEnded("d1")], ["late", true]);
 });
 
-pure("RunProgress: the last result that counts, of either kind", () => {
+pure("RunProgress tracks the last counted result, success or failure", () => {
   const progress = made();
   progress.take("c1", { kind: "accepted" }, 9);
   assertEquals(progress.lastResultMs, 0);
@@ -59,7 +59,7 @@ pure("RunProgress: the last result that counts, of either kind", () => {
   assertEquals(progress.lastResultMs, 7);
 });
 
-pure("RunProgress: the latest failure by the broker's time, the same whatever order they come in", () => {
+pure("RunProgress picks the latest failure by broker time, in any arrival order", () => {
   const events: [string, number][] = [["d1", 5], ["d2", 9], ["d3", 9]];
   for (const order of [events, events.toReversed()]) {
     const progress = made();
@@ -68,7 +68,7 @@ pure("RunProgress: the latest failure by the broker's time, the same whatever or
   }
 });
 
-pure("RunProgress: lists unreleased devices in order, however it is iterated", () => {
+pure("RunProgress lists unreleased devices in order, however it is iterated", () => {
   const progress = made();
   assertEquals([...progress.unreleased("others")], ["d1", "d2", "d3"]);
   progress.release("d2");

@@ -17,7 +17,7 @@ Deno.test("codeOnly() keeps code: divisions, substitutions, and what follows a U
   assertEquals(squeezed("`${Date.now()} text`"), "`${Date.now()} text`");
 });
 
-Deno.test("codeOnly() keeps every line where it is", () => {
+Deno.test("codeOnly() preserves line numbers", () => {
   const text = "a\n/*\n\n*/\n`\n`\nb";
   assertEquals(codeOnly(text).split("\n").length, text.split("\n").length);
 });

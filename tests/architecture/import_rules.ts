@@ -111,7 +111,7 @@ export const programsStandApart: ArchitectureRule = {
 
 /** Every package is used in its own place. */
 export const packagesInTheirPlace: ArchitectureRule = {
-  name: "only lib/bus, tests and benchmarks import @nats-io, only fleetctl its packages, and nothing else any",
+  name: "only lib/bus, tests and benchmarks import @nats-io, and only fleetctl imports other packages",
   check: (graph) =>
     forEachImport(graph, ({ path }, { target }) => {
       // Benchmarks compare with the library itself.
@@ -155,7 +155,7 @@ export const packagesByName: ArchitectureRule = {
 
 /** What other tools import stays free of packages. */
 export const publicModuleWithoutPackages: ArchitectureRule = {
-  name: "mod.ts reaches contracts and lib without packages only",
+  name: "mod.ts reaches only contracts and the package-free parts of lib",
   check: (graph) => {
     const files = new Map(graph.map((file) => [file.path, file]));
     const seen = new Set(["mod.ts"]);

@@ -124,7 +124,7 @@ pure("limits: each bound of the updater leaves the service manager time to answe
   assertLess(SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS);
 });
 
-pure("limits: an agent that cannot reach NATS says so before anybody gives up on it", () => {
+pure("limits: an agent reports that it cannot reach NATS before its callers time out", () => {
   assertLess(NATS_CONNECT_TIMEOUT_MS, NATS_RETRY_WINDOW_MS);
   const connectedAfterMs = NATS_RETRY_WINDOW_MS + NATS_CONNECT_TIMEOUT_MS;
   assertLess(connectedAfterMs + SNAPSHOT_STALL_TIMEOUT_MS, SERVICE_START_TIMEOUT_MS);
@@ -151,7 +151,7 @@ pure("limits: parts of a transfer fit the whole", () => {
   assertEquals(ARTIFACT_MAX_BYTES % DIGEST_CHUNK_BYTES, 0);
 });
 
-pure("limits: the socket's clients", () => {
+pure("limits: the socket's client limits are consistent", () => {
   assertLess(SOCKET_READ_TIMEOUT_MS, SOCKET_STATUS_TIMEOUT_MS);
   assertLess(SOCKET_STATUS_TIMEOUT_MS, SOCKET_UPGRADE_TIMEOUT_MS);
   // Whatever is repeated for 20 minutes, status is answered.
@@ -197,7 +197,7 @@ pure("limits: an operator that is behind catches up before it answers another on
   assertLess(RECONCILE_SLICE_MS, HEARTBEAT_INTERVAL_MS);
 });
 
-pure("limits: whoever supervises outlasts what is supervised", () => {
+pure("limits: a supervisor's timeout outlasts what it supervises", () => {
   assertLess(KILL_GRACE_MS, UPDATER_STOP_BOUND_MS - SERVICE_STOP_TIMEOUT_MS);
   assertLess(OUTPUT_GRACE_MS + KILL_GRACE_MS, PROBE_TIMEOUT_MS);
   assertLess(EXEC_BUSY_PAUSE_MS, EXEC_BUSY_RETRY_MS);
@@ -211,7 +211,7 @@ pure("limits: whoever supervises outlasts what is supervised", () => {
   );
 });
 
-pure("limits: a lost consumer is found before it is given up on, and soon enough", () => {
+pure("limits: a lost consumer is detected promptly, before it is given up on", () => {
   assertLess(WATCH_HEARTBEATS_MISSED_MAX * SNAPSHOT_HEARTBEAT_MS, SNAPSHOT_STALL_TIMEOUT_MS);
   const lostWatchMs = (WATCH_HEARTBEATS_MISSED_MAX + 1) * WATCH_HEARTBEAT_MS;
   assertLess(lostWatchMs, STALE_AFTER_HEARTBEATS * HEARTBEAT_INTERVAL_MS);
@@ -219,7 +219,7 @@ pure("limits: a lost consumer is found before it is given up on, and soon enough
   assertLess(CONSUMER_IDLE_MS, NATS_RECONNECT_MAX_MS);
 });
 
-pure("limits: pauses between tries begin below where they end", () => {
+pure("limits: each backoff starts below its ceiling", () => {
   assertLess(ROLLBACK_RETRY_MIN_MS, ROLLBACK_RETRY_MAX_MS);
   assertLess(NOTIFY_RETRY_MIN_MS, NOTIFY_RETRY_MAX_MS);
   assertLess(STARTUP_RETRY_MS, NATS_RETRY_WINDOW_MS);
@@ -227,7 +227,7 @@ pure("limits: pauses between tries begin below where they end", () => {
   assertLess(SERVICE_RESTART_DELAY_MS, UPDATER_AWAY_AFTER_MS);
 });
 
-pure("limits: a loop is called stalled only above every bound within one of its turns", () => {
+pure("limits: a loop counts as stalled only after every timeout within one iteration", () => {
   const longestTurnMs = Math.max(
     SOCKET_STATUS_TIMEOUT_MS + 3 * NATS_REQUEST_TIMEOUT_MS,
     HEARTBEAT_INTERVAL_MS + HEARTBEAT_JITTER_MS + 3 * NATS_REQUEST_TIMEOUT_MS,
@@ -236,7 +236,7 @@ pure("limits: a loop is called stalled only above every bound within one of its 
   assertLess(longestTurnMs, LOOP_STALL_MS);
 });
 
-pure("limits: a repair is waited for as long as its stop and start may take", () => {
+pure("limits: the wait for a repair covers its stop and start", () => {
   assertEquals(
     REPAIR_TIMEOUT_MS,
     UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS,

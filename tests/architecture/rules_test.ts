@@ -250,7 +250,7 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { rule, bad, good } of CASES) {
-  Deno.test(`the rule fires on each breach and on nothing else: ${rule.name}`, () => {
+  Deno.test(`the rule reports every violation and nothing else: ${rule.name}`, () => {
     for (const files of bad) {
       const found = rule.check(Array.isArray(files) ? files : [files]);
       assertEquals(found.length, 1, `${rule.name}: ${JSON.stringify(files)}`);

@@ -47,7 +47,7 @@ export const shortFiles: ArchitectureRule = {
 
 /** Files are named for what they hold. */
 export const tellingNames: ArchitectureRule = {
-  name: "no file or folder has an empty name like utils or helpers",
+  name: "no file or folder has a vague name like utils or helpers",
   check: (graph) =>
     graph.filter(({ path }) => EMPTY_NAME_REGEXP.test(path)).map(({ path }) => ({
       path,
@@ -57,7 +57,7 @@ export const tellingNames: ArchitectureRule = {
 
 /** Output goes through the log and the output module of the command line. */
 export const noConsole: ArchitectureRule = {
-  name: "no console in product code outside the log and the output of the command line",
+  name: "product code uses console only for the log and command output",
   check: (graph) =>
     forEachLine(
       graph,

@@ -41,31 +41,31 @@ import {
 } from "../../updater/system_upgrade/linux_host.ts";
 import { pure } from "../../testing/pure.ts";
 
-pure("limits of artifacts: what the design fixes", () => {
+pure("limits of artifacts: the specified values are pinned", () => {
   assertEquals([OCI_MANIFEST_MAX_BYTES, OCI_REDIRECTS_MAX], [1_048_576, 3]);
 });
 
-pure("limits of artifacts: a transfer with progress ends, whatever breaks", () => {
+pure("limits of artifacts: a transfer that makes progress finishes, whatever breaks", () => {
   assertLess(FETCH_PROGRESS_MIN_BYTES, ARTIFACT_MAX_BYTES);
   // Each connection that counts brings so much, and there are so many between two of them.
   const connections = ARTIFACT_MAX_BYTES / FETCH_PROGRESS_MIN_BYTES * FETCH_RESUMES_MAX;
   assertLessOrEqual(connections, 4_000);
 });
 
-pure("limits of artifacts: a reference of the longest names is a URL that fits an attempt", () => {
+pure("limits of artifacts: the longest reference fits an attempt's URL", () => {
   const longest = "oci://".length + 253 + ":65535/".length + OCI_REPOSITORY_MAX_CHARS +
     "@sha256:".length + 64;
   assertLess(longest, ARTIFACT_URL_MAX_CHARS);
   assertLess(longest - 64 + OCI_TAG_MAX_CHARS, ARTIFACT_URL_MAX_CHARS);
 });
 
-pure("limits of artifacts: what a registry says fits where it is read", () => {
+pure("limits of artifacts: a registry's responses fit their buffers", () => {
   assertLess(OCI_TOKEN_MAX_CHARS, OCI_TOKEN_ANSWER_MAX_BYTES);
   // A token goes into one line of a request.
   assertLess(OCI_TOKEN_MAX_CHARS, 8_192 - "authorization: Bearer ".length);
 });
 
-pure("limits of artifacts: an upload's pieces and times", () => {
+pure("limits of artifacts: an upload's chunk sizes and timeouts are consistent", () => {
   assertLess(PUSH_PIECE_BYTES, PUSH_PIECE_MAX_BYTES);
   assertLess(PUSH_PIECE_MAX_BYTES, ARTIFACT_MAX_BYTES);
   assertLess(FETCH_RESUME_MIN_MS, FLEETCTL_REPEAT_MAX_MS);
@@ -76,7 +76,7 @@ pure("limits of artifacts: an upload's pieces and times", () => {
   assertGreater(PUSH_TIMEOUT_MS * bytesPerMs, PUSH_FILES_MAX * 85 * 1_048_576);
 });
 
-pure("limits of system upgrades: what contains something is larger than it", () => {
+pure("limits of system upgrades: each outer limit exceeds the limits inside it", () => {
   assert(APT_KILL_GRACE_MS < APT_LOOK_TIMEOUT_MS && APT_LOOK_TIMEOUT_MS < APT_SIMULATE_TIMEOUT_MS);
   assert(APT_FETCH_TRIES_MAX * APT_FETCH_RETRY_MS < APT_REFRESH_TIMEOUT_MS);
   assert(APT_LOCK_TIMEOUT_MS < APT_DOWNLOAD_TIMEOUT_MS && APT_DOWNLOAD_TIMEOUT_MS < APT_UPGRADE_TIMEOUT_MS);

@@ -9,7 +9,7 @@ import { SUPPORT_RULES } from "./support_rules.ts";
 
 const graph = await loadGraph(join(fileURLToPath(import.meta.url), "..", "..", ".."));
 
-Deno.test("the graph has this file and what it imports", () => {
+Deno.test("the graph includes this file and its imports", () => {
   const self = graph.find((file) => file.path === "tests/architecture/tree_test.ts");
   const targets = self?.imports.map((edge) => edge.target) ?? [];
   for (const target of ["testing/assert/mod.ts", "node:path", "tests/architecture/text_rules.ts"]) {
@@ -20,7 +20,7 @@ Deno.test("the graph has this file and what it imports", () => {
 });
 
 for (const rule of [...IMPORT_RULES, ...FOLDER_RULES, ...SUPPORT_RULES, ...TEXT_RULES]) {
-  Deno.test(`the source tree keeps the rule: ${rule.name}`, () => {
+  Deno.test(`the source tree follows the rule: ${rule.name}`, () => {
     assertEquals(rule.check(graph).map(({ path, message }) => `${path}: ${message}`), []);
   });
 }

@@ -9,14 +9,14 @@ import { tryProgram } from "../../testing/run_program.ts";
 
 const words = (line: string) => line.split(" ").filter((word) => word !== "");
 
-Deno.test("command lines of the earlier release: fleet-agent", () => {
+Deno.test("fleet-agent accepts the earlier release's command lines", () => {
   assertEquals(parseAgent(words("--config /a")), { kind: "run", configPath: "/a" });
   assertEquals(parseAgent(words("--self-test --config /a")), { kind: "self-test", configPath: "/a" });
   assertEquals(parseAgent([]), { kind: "run", configPath: "/etc/harmony-fleet/agent.json" });
   assertEquals([parseAgent(["--version"]).kind, parseAgent(["--help"]).kind], ["version", "help"]);
 });
 
-Deno.test("command lines of the earlier release: fleet-operator", () => {
+Deno.test("fleet-operator accepts the earlier release's command lines", () => {
   assertObjectMatch(parseOperator(words("--config /a")), { kind: "run", configPath: "/a", observe: false });
   assertObjectMatch(parseOperator(words("--observe")), { kind: "run", observe: true });
   for (const kind of ["auth-callout", "dashboard"]) {
@@ -25,7 +25,7 @@ Deno.test("command lines of the earlier release: fleet-operator", () => {
   assertEquals([parseOperator(["--version"]).kind, parseOperator(["--help"]).kind], ["version", "help"]);
 });
 
-Deno.test("command lines of the earlier release: fleet-updater", () => {
+Deno.test("fleet-updater accepts the earlier release's command lines", () => {
   assertObjectMatch(parseUpdater(words("serve --root /r --config /c")), { command: "serve", root: "/r", config: "/c" });
   assertObjectMatch(parseUpdater(words("status --output json")), { command: "status", output: "json" });
   assertObjectMatch(parseUpdater(["idle"]), { command: "idle", output: "text" });
@@ -37,7 +37,7 @@ Deno.test("command lines of the earlier release: fleet-updater", () => {
   assertEquals([parseUpdater(["--version"]).command, parseUpdater(["--help"]).command], ["version", "help"]);
 });
 
-Deno.test("command lines of the earlier release: install.sh", async () => {
+Deno.test("install.sh accepts the earlier release's command lines", async () => {
   const line = "--from /r --sums-sha256 a --form script --deno /d --switch-agent --device-id device-1 " +
     "--nats-server tls://a:4222 --nats-server=nats://b --nats-user u --nats-password-file /p --token-file /t " +
     "--creds-file /c --ca-file /ca --artifact-ca-file /ca --podman --agent-config /a --updater-config /u --dry-run " +

@@ -64,7 +64,7 @@ async function deno(...args: string[]): Promise<string> {
   return await runProgram(Deno.execPath(), args, { cwd: REPOSITORY_ROOT, env: { NO_COLOR: "1" } });
 }
 
-Deno.test("every export of the earlier releases is there, and of its kind", async () => {
+Deno.test("every export of the earlier releases still exists, with the same kind", async () => {
   const { nodes }: {
     nodes: Record<string, { symbols: { name: string; declarations: { kind: string }[] }[] }>;
   } = JSON.parse(await deno("doc", "--json", "mod.ts"));
@@ -99,7 +99,7 @@ function checksOf({ kind, name }: Export): string[] {
   ];
 }
 
-testWithRelease("what was written against the earlier mod.ts type-checks with today's", async ({ name, source }) => {
+testWithRelease("code written against the earlier mod.ts type-checks with today's", async ({ name, source }) => {
   const lines = [
     `import * as earlier from ${JSON.stringify(pathToFileURL(join(source, "mod.ts")).href)};`,
     `import * as today from ${JSON.stringify(pathToFileURL(join(REPOSITORY_ROOT, "mod.ts")).href)};`,
@@ -116,7 +116,7 @@ testWithRelease("what was written against the earlier mod.ts type-checks with to
   }
 });
 
-testWithRelease("no document that the earlier release took has become too large", async (release) => {
+testWithRelease("no document that the earlier release accepted has become too large", async (release) => {
   const earlier: Record<string, unknown> = await importFrom(release, "contracts/limits.ts");
   // The deprecated exports are frozen, so what counts is the value that the programs use.
   const limits: Record<string, unknown> = { ...today, ...Object.fromEntries(await productNumbers()) };

@@ -33,7 +33,7 @@ for (
     ["fleetctl.json", connectionConfig],
   ] as readonly (readonly [string, Decoder<Json>])[]
 ) {
-  Deno.test(`settings of the earlier release: ${name}`, () => {
+  Deno.test(`the earlier release's settings are accepted: ${name}`, () => {
     const settings = JSON.stringify(FILES[name]);
     assertEquals(decodeProblems(decoder, JSON.parse(settings)).map(({ message }) => message), []);
     // A Podman that is enabled is one that has settings afterwards.
@@ -57,7 +57,7 @@ function* narrowed(earlier: Schema, today: Schema | undefined, path: string): It
   }
 }
 
-testWithRelease("no setting is gone, newly required or more limited", async (release) => {
+testWithRelease("no setting is removed, newly required or more restricted", async (release) => {
   const earlierSchemas = await importFrom(release, "contracts/schema.ts");
   for (
     const [decoder, module, name] of [
@@ -75,7 +75,7 @@ testWithRelease("no setting is gone, newly required or more limited", async (rel
   }
 }, { only: LATER_RELEASES });
 
-Deno.test("settings of the earlier release: each way to log in to NATS", () => {
+Deno.test("each NATS login method of the earlier release is accepted", () => {
   for (const login of LOGINS) {
     const nats = { servers: ["tls://a"], ...login };
     assertObjectMatch(agentConfig({ deviceId: "device-1", nats }, "").nats, nats);
@@ -83,7 +83,7 @@ Deno.test("settings of the earlier release: each way to log in to NATS", () => {
   }
 });
 
-Deno.test("settings of the earlier release: the variables of fleetctl", async () => {
+Deno.test("the earlier release's fleetctl variables are accepted", async () => {
   const settings = (environment: Readonly<Record<string, string>>) =>
     connectionSettings({ servers: [] }, (name) => environment[name], null);
   const byPassword = settings({

@@ -72,7 +72,7 @@ async function diskWith(release: StoredRelease, name: string, path: string) {
 for (const release of STORED_RELEASES) {
   const entries = await release.entries();
 
-  Deno.test(`stored by ${release.name}: resources of every kind that it had`, () => {
+  Deno.test(`resources of every kind stored by ${release.name} are readable`, () => {
     const kinds = entries.filter(({ bucket }) => bucket === BUCKETS.resources).flatMap(({ document }) =>
       document["kind"] ?? []
     );
@@ -81,27 +81,27 @@ for (const release of STORED_RELEASES) {
   });
 
   for (const name of new Set(entries.map(({ bucket }) => bucket))) {
-    Deno.test(`stored by ${release.name}: ${name}`, () => {
+    Deno.test(`a document stored by ${release.name} is readable: ${name}`, () => {
       for (const entry of entries.filter(({ bucket }) => bucket === name)) {
         assertObjectMatch(decoded(entry), entry.document, entry.key);
       }
     });
   }
 
-  Deno.test(`stored by ${release.name}: the journal of agent upgrades`, async () => {
+  Deno.test(`the upgrade journal stored by ${release.name} is readable`, async () => {
     const paths = managedPaths((await release.journal()).root);
     const { disk, document } = await diskWith(release, "journal.json", paths.journal);
     assertObjectMatch({ ...(await JournalStore.open(disk, paths)).record }, document.body);
   });
 
   for (const name of ["ledger-rebooting.json", "ledger-failed.json"]) {
-    Deno.test(`stored by ${release.name}: the ledger of system upgrades, ${name}`, async () => {
+    Deno.test(`the ledger stored by ${release.name} is readable: ${name}`, async () => {
       const { disk, document } = await diskWith(release, name, PATHS.ledger);
       assertObjectMatch({ ...await LedgerStore.read(disk, PATHS) }, document.body);
     });
   }
 
-  Deno.test(`stored by ${release.name}: the agent's last drain, and what is known of its process`, async () => {
+  Deno.test(`the last drain and process record stored by ${release.name} are readable`, async () => {
     const process = await diskWith(release, "agent-process.json", "/state/process");
     assertEquals(await new ProcessRecordFile(process.disk, "/state/process", silentLogger).load(), process.document);
     const drain = await diskWith(release, "last-drain.json", "/state/drain");

@@ -104,10 +104,10 @@ async function bootAfterUpgrade(release: StoredRelease): Promise<void> {
 }
 
 for (const release of STORED_RELEASES) {
-  Deno.test(`an operator starts from the buckets of ${release.name}: runs go on, and devices are told nothing new`, () =>
+  Deno.test(`an operator starts from the buckets of ${release.name}: runs continue, and devices see no change`, () =>
     startOperator(release));
-  Deno.test(`an updater starts from the journal of ${release.name}, and knows what it has done`, () =>
+  Deno.test(`an updater starts from the journal of ${release.name}, and remembers its history`, () =>
     startUpdater(release));
-  Deno.test(`an updater ends the system upgrade for which ${release.name} has rebooted`, () =>
+  Deno.test(`an updater finishes the system upgrade for which ${release.name} rebooted`, () =>
     bootAfterUpgrade(release));
 }

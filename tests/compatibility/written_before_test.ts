@@ -40,7 +40,7 @@ function hash(digest: Sha256Stream, ...parts: readonly string[]): string {
   return digest.hex();
 }
 
-Deno.test("a program that was written against the earlier release decodes its own documents", () => {
+Deno.test("a program written against the earlier release decodes its own documents", () => {
   const small: Van = { name: "a", seats: 2 };
   const same: ObjectOf<typeof shape> = small;
   const absent: OptionalKeys<typeof shape> = "heated";
@@ -51,7 +51,7 @@ Deno.test("a program that was written against the earlier release decodes its ow
   assertEquals([error.code, error.field], ["E_DECODE", "seats"]);
 });
 
-Deno.test("a program that was written against the earlier release makes digests", () => {
+Deno.test("a program written against the earlier release computes digests", () => {
   const digest = new Sha256Stream(3);
   assertEquals(hash(digest, "a", "bc"), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
   assertEquals(digest.sizeBytes, 3);

@@ -66,7 +66,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals([text(await bucket.get("b.c")), (await bucket.get("b.c"))?.deleted], ["", false]);
   });
 
-  test("create() writes only where nothing is, or where it was deleted", async (world) => {
+  test("create() writes only if the key is missing or deleted", async (world) => {
     const bucket = await infoBucket(world);
     const created = await bucket.create("a", bytes("1"));
     assert(created.ok);
@@ -79,7 +79,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals(text(await bucket.get("a")), "3");
   });
 
-  test("update() and delete() take only the newest revision of the key", async (world) => {
+  test("update() and delete() require the key's newest revision", async (world) => {
     const bucket = await infoBucket(world);
     const first = await bucket.put("a", bytes("1"));
     await bucket.put("b", bytes("other key"));
@@ -97,7 +97,7 @@ function testWrites(test: RegisterTest): void {
     assert((await bucket.delete("never-written")).ok);
   });
 
-  test("two writers of one revision: one wins", async (world) => {
+  test("only one of two writers of the same revision wins", async (world) => {
     const bucket = await infoBucket(world);
     const revision = await bucket.put("a", bytes("0"));
     const results = await Promise.all(
@@ -107,7 +107,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals(text(await bucket.get("a")), String(results.findIndex(({ ok }) => ok)));
   });
 
-  test("values up to the bucket's limit, and none above", async (world) => {
+  test("values are accepted up to the bucket's size limit", async (world) => {
     const bucket = await infoBucket(world);
     const limit = documentMaxBytes(BUCKETS.deviceInfo);
     for (const size of [limit - 1, limit]) {
@@ -139,7 +139,7 @@ function testWrites(test: RegisterTest): void {
 }
 
 function testReads(test: RegisterTest): void {
-  test("snapshot() gives every newest value under its filter, without deletions", async (world) => {
+  test("snapshot() returns the newest values under its filter, without deletions", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     for (const key of ["d1.a", "d1.b", "d1.b.c", "d2.a", "d10.a"]) await bucket.put(key, bytes("old"));
     const last = await bucket.put("d1.a", bytes("new"));
@@ -155,7 +155,7 @@ function testReads(test: RegisterTest): void {
     assertEquals(await bucket.snapshot("d1.a", () => {}), { entries: 1, lastRevision: last });
   });
 
-  test("snapshot() of nothing is complete and empty", async (world) => {
+  test("snapshot() of an empty bucket is complete and empty", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     assertEquals(await bucket.snapshot(">", () => {}), { entries: 0, lastRevision: 0 });
     await bucket.put("a", bytes(""));
@@ -164,7 +164,7 @@ function testReads(test: RegisterTest): void {
     assertEquals(await bucket.snapshot(">", () => {}), { entries: 0, lastRevision: revision });
   });
 
-  test("a snapshot from a revision is what has changed since, deletions included", async (world) => {
+  test("a snapshot from a revision holds the changes since, including deletions", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     for (const key of ["a", "b", "c", "d"]) await bucket.put(key, bytes("1"));
     const from = await bucket.put("a", bytes("2"));
@@ -182,7 +182,7 @@ function testReads(test: RegisterTest): void {
     assertEquals(await changes("c"), ["+c", last]);
   });
 
-  test("a snapshot under writes is the state at its last revision", async (world) => {
+  test("a snapshot during writes holds the state at its last revision", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     const history: { key: string; revision: number; deleted: boolean }[] = [];
     const write = async (key: string, deleted: boolean) => {
@@ -208,7 +208,7 @@ function testReads(test: RegisterTest): void {
     }
   });
 
-  test("a watch under writes says current when every key that was there has come", async (world) => {
+  test("a watch during writes reports current once every existing key has arrived", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     const keys = Array.from({ length: 300 }, (_, index) => `k${index}`);
     await Promise.all(keys.map((key) => bucket.put(key, bytes("old"))));
@@ -225,7 +225,7 @@ function testReads(test: RegisterTest): void {
     }
   });
 
-  test("watch() gives what is there, current, then changes", async (world) => {
+  test("watch() yields existing entries, then current, then changes", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     await bucket.put("d1.a", bytes("1"));
     await bucket.put("d2.a", bytes("1"));
@@ -243,7 +243,7 @@ function testReads(test: RegisterTest): void {
     await watch.end();
   });
 
-  test("watch() of nothing says current, and ends with its signal", async (world) => {
+  test("watch() of an empty bucket reports current, and ends on abort", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     const [one, two] = [new WatchTaker(bucket, "device-1"), new WatchTaker(bucket, ">")];
     assertEquals([await one.next(), await two.next()], ["current", "current"]);
@@ -265,7 +265,7 @@ function testReads(test: RegisterTest): void {
     }
   });
 
-  test("an update and at once a deletion of another key: a watch sees both", async (world) => {
+  test("a watch sees both an update and an immediate deletion of another key", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     const watch = new WatchTaker(bucket, ">");
     assertEquals(await watch.next(), "current");
@@ -280,7 +280,7 @@ function testReads(test: RegisterTest): void {
 }
 
 function testBuckets(test: RegisterTest): void {
-  test("ensureBuckets() again keeps data, takes other sizes, and refuses another storage", async (world) => {
+  test("a repeated ensureBuckets() keeps data, applies new sizes, and rejects another storage", async (world) => {
     const bucket = await infoBucket(world);
     await bucket.put("a", bytes("1"));
     await world.bus.ensureBuckets(BUCKET_SPECS, FLEET_SIZE, 1);
@@ -291,7 +291,7 @@ function testBuckets(test: RegisterTest): void {
     assertEquals(text(await bucket.get("a")), "1");
   });
 
-  test("a full bucket refuses a new key, and still takes a smaller value and a deletion", async (world) => {
+  test("a full bucket rejects a new key, but accepts a smaller value and a deletion", async (world) => {
     await world.deleteBucket(SMALL_BUCKET.name);
     await world.bus.ensureBuckets([SMALL_BUCKET], 0, 1);
     const bucket = await world.bus.bucket(SMALL_BUCKET.name);
@@ -305,7 +305,7 @@ function testBuckets(test: RegisterTest): void {
     await bucket.put("another", new Uint8Array(1_000));
   });
 
-  test("a bucket that is not there cannot be bound, read or written", async (world) => {
+  test("a missing bucket cannot be bound, read or written", async (world) => {
     const bucket = await infoBucket(world);
     await world.deleteBucket(BUCKETS.deviceInfo);
     const noBucket = "E_BUS_NO_BUCKET";
@@ -319,7 +319,7 @@ function testBuckets(test: RegisterTest): void {
     for (const name of others) assertEquals((await world.bus.bucket(name)).name, name);
   });
 
-  test("close() ends watches and refuses everything after it", async (world) => {
+  test("close() ends watches and rejects later calls", async (world) => {
     const bucket = await infoBucket(world);
     const watch = new WatchTaker(bucket, ">");
     assertEquals(await watch.next(), "current");
@@ -333,7 +333,7 @@ function testBuckets(test: RegisterTest): void {
     assertEquals(await world.bus.clockSkewMs(), null);
   });
 
-  test("flush() returns, and the clock skew of one machine is small", async (world) => {
+  test("flush() returns, and the clock skew on one machine is small", async (world) => {
     await world.bus.flush(5_000);
     const skewMs = await world.bus.clockSkewMs();
     assert(skewMs !== null && Math.abs(skewMs) < 1_000, `skew ${skewMs}`);

@@ -21,7 +21,7 @@ async function openMemoryBus(nowMs?: () => number) {
   };
 }
 
-Deno.test("MemoryBus loses the answer to a write that happened, or that did not", async () => {
+Deno.test("MemoryBus can lose the reply to a write, whether or not it was applied", async () => {
   const { bus, bucket } = await openMemoryBus();
   for (const [lost, expected] of [["applied", "x"], ["not-applied", null]] as const) {
     bus.loseNextAnswer = lost;
@@ -32,7 +32,7 @@ Deno.test("MemoryBus loses the answer to a write that happened, or that did not"
   assertEquals(await bucket.put("next", bytes("y")), 2);
 });
 
-Deno.test("MemoryBus can be silent", async () => {
+Deno.test("MemoryBus can stop responding", async () => {
   const { bus, bucket } = await openMemoryBus();
   bus.silent = true;
   assertEquals((await assertRejects(() => bucket.get("a"), FleetError)).code, "E_BUS_TIMEOUT");
@@ -42,7 +42,7 @@ Deno.test("MemoryBus can be silent", async () => {
   assertEquals(await bucket.get("a"), null);
 });
 
-Deno.test("MemoryBus breaks a snapshot in its middle", async () => {
+Deno.test("MemoryBus can fail midway through a snapshot", async () => {
   const { bus, bucket } = await openMemoryBus();
   for (const key of ["a", "b"]) await bucket.put(key, bytes("1"));
   bus.breakNextSnapshot = true;
@@ -53,7 +53,7 @@ Deno.test("MemoryBus breaks a snapshot in its middle", async () => {
   assertEquals((await assertRejects(() => snapshotMap(bucket, ">"), FleetError)).code, "E_BUS_SNAPSHOT_INCOMPLETE");
 });
 
-Deno.test("MemoryBus writes in the middle of a snapshot: the map is the state at its end", async () => {
+Deno.test("MemoryBus includes writes made during a snapshot in its result", async () => {
   const { bus, bucket, other } = await openMemoryBus();
   for (const key of ["a", "b", "c"]) await bucket.put(key, bytes("1"));
   const writes: Promise<unknown>[] = [];
@@ -65,7 +65,7 @@ Deno.test("MemoryBus writes in the middle of a snapshot: the map is the state at
   assertEquals([...map].map(([key, entry]) => key + text(entry)), ["c1", "b2", "d1"]);
 });
 
-Deno.test("MemoryBus has the broker's clock for entries, and its own for the skew", async () => {
+Deno.test("MemoryBus uses the broker's clock for entries, and its own for the skew", async () => {
   let nowMs = 1_000_000;
   const { bus, bucket } = await openMemoryBus(() => nowMs);
   await bucket.put("a", bytes("1"));

@@ -12,7 +12,7 @@ import { type RegisterTest, text, WatchTaker } from "../../testing/conformance/b
 
 /** Registers the part of the suite that is about faults. */
 export function testBusFaults(test: RegisterTest): void {
-  test("in an outage nothing is written and every call says so at once", async (world) => {
+  test("during an outage nothing is written and every call fails at once", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.desiredState);
     await bucket.put("a", bytes("1"));
     await world.beginOutage();
@@ -53,7 +53,7 @@ export function testBusFaults(test: RegisterTest): void {
     await world.endOutage();
   });
 
-  test("a watch begins again after an outage", async (world) => {
+  test("a watch restarts after an outage", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     await bucket.put("a", bytes("1"));
     const watch = new WatchTaker(bucket, ">");
@@ -67,7 +67,7 @@ export function testBusFaults(test: RegisterTest): void {
     await watch.end();
   });
 
-  test("a watch may begin in an outage, and may end in one", async (world) => {
+  test("a watch can start and stop during an outage", async (world) => {
     const bucket = await world.bus.bucket(BUCKETS.upgradeIntent);
     await world.beginOutage();
     const [lasting, ending] = [new WatchTaker(bucket, ">"), new WatchTaker(bucket, ">")];

@@ -18,7 +18,7 @@ export function testBusSpace(test: RegisterTest): void {
     assertEquals(await bus.space.usage(name), before);
   });
 
-  test("purge() frees a value or a marker, and watches go on without hearing of it", async ({ bus }) => {
+  test("purge() frees a value or a marker without disturbing or notifying watches", async ({ bus }) => {
     await bus.ensureBuckets([SMALL_BUCKET], 1, 1);
     const bucket = await bus.bucket(name);
     await bucket.put("a", bytes("1"));
@@ -36,7 +36,7 @@ export function testBusSpace(test: RegisterTest): void {
     }
   });
 
-  test("purge() spares everything but the entry that it names", async ({ bus }) => {
+  test("purge() removes only the named entry", async ({ bus }) => {
     const bucket = await bus.bucket(name);
     await bucket.delete("a");
     await bucket.put("a", bytes("new"));

@@ -74,7 +74,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     run: async ({ engine }) => assert(/^\d+\.\d+/.test(await engine.version())),
   },
   {
-    name: "a container is made, started, stopped and removed; each step may be repeated",
+    name: "a container is created, started, stopped and removed, and each step is idempotent",
     async run(world) {
       const { engine } = world;
       const id = await engine.create(spec(world, "web.app"));
@@ -98,7 +98,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "lists by labels, all of which must be there",
+    name: "lists the containers that have all the given labels",
     async run(world) {
       const { engine } = world;
       const a = await engine.create(spec(world, "a", { labels: { [LABEL]: "both", "example.com/x": "1" } }));
@@ -114,7 +114,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a name is taken once, and can be given on",
+    name: "a name is unique, and can be passed to another container",
     async run(world) {
       const { engine } = world;
       const old = await engine.create(spec(world, "web.app"));
@@ -164,7 +164,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "gives a container the secrets that are on the device, and makes none without them",
+    name: "gives a container the device's secrets, and creates none if a secret is missing",
     async run(world) {
       const { engine } = world;
       const secrets = [{ name: "shop-key", env: "" }, { name: "shop-key", env: "KEY" }];
@@ -179,7 +179,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "what is not there has a code of its own",
+    name: "a missing object has its own error code",
     async run(world) {
       const { engine } = world;
       const id = "0".repeat(64);
@@ -190,7 +190,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "an image is looked for, and fetched",
+    name: "looks up and pulls an image",
     async run(world) {
       const { engine, image, remoteImage } = world;
       assert(await engine.imageId(image) !== null);
@@ -203,7 +203,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "an image goes when no container uses it, and takes no other with it",
+    name: "an unused image is removed without affecting others",
     async run(world) {
       const { engine, image, remoteImage } = world;
       const id = await engine.pull(remoteImage, AbortSignal.timeout(60_000));
@@ -217,7 +217,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a container takes its anonymous volumes with it on request, and leaves named ones",
+    name: "removes a container's anonymous volumes on request, and keeps named ones",
     async run(world) {
       const { engine, remoteImage } = world;
       await engine.pull(remoteImage, AbortSignal.timeout(60_000));
@@ -269,7 +269,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a damaged container does not start, and still tells its volumes",
+    name: "a damaged container does not start, and still reports its volumes",
     async run(world) {
       const { damageContainer, engine, remoteImage: image } = world;
       await engine.pull(image, AbortSignal.timeout(60_000));
@@ -286,7 +286,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a pull that fails says so, also when the answer began well",
+    name: "a failed pull is reported, even if the response began well",
     async run({ damagedImage, engine, unknownImage }) {
       for (const image of [unknownImage, damagedImage]) {
         await assertCode(() => engine.pull(image, AbortSignal.timeout(120_000)), "E_ENGINE_PULL");
@@ -295,7 +295,7 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
     },
   },
   {
-    name: "a pull that is given up rejects with the reason",
+    name: "an aborted pull rejects with the reason",
     async run({ engine, remoteImage }) {
       const reason = new Error("drain");
       const error = await assertRejects(() => engine.pull(remoteImage, AbortSignal.abort(reason)), Error);

@@ -53,7 +53,7 @@ function testBothSources(test: RegisterTest): void {
       });
     });
 
-    test(`${kind} reports the groups that a device was given, and those that it is given then`, async (world) => {
+    test(`${kind} reports a device's groups, and later changes to them`, async (world) => {
       await world.setGroups(kind, "d1", ["edge", "site:b/2"]);
       await followed(make(world), async ({ source }) => {
         assertEquals(await source.groupsOf(await world.device("d1")), ["edge", "site:b/2"]);
@@ -68,7 +68,7 @@ function testBothSources(test: RegisterTest): void {
       });
     });
 
-    test(`${kind} is read as it stands, whatever was followed until then`, async (world) => {
+    test(`${kind} reads the current state, whatever it has followed so far`, async (world) => {
       const source = make(world);
       await world.setGroups(kind, "d1", ["edge"]);
       await world.setGroups(kind, "d2", ["lab"]);
@@ -84,13 +84,13 @@ function testBothSources(test: RegisterTest): void {
       assertEquals(await whole.groupsOf(await world.device("d3")), []);
     });
 
-    test(`${kind} gives a device that nobody put into a group none`, async (world) => {
+    test(`${kind} gives an unassigned device no groups`, async (world) => {
       await followed(make(world), async ({ source }) => {
         assertEquals(await source.groupsOf(await world.device("d1")), []);
       });
     });
 
-    test(`${kind} reports nobody who does not listen any more`, async (world) => {
+    test(`${kind} does not notify a listener that has unsubscribed`, async (world) => {
       await followed(make(world), async ({ source, told }) => {
         await source.groupsOf(await world.device("d1"));
         const other: string[] = [];
@@ -113,7 +113,7 @@ async function codeOf(source: BucketGroupSource, world: GroupsSubject, id = "d1"
 }
 
 function testWhatIsNotKnown(test: RegisterTest): void {
-  test("before the bucket is read there is an error, and the device is assigned of when it is", async (world) => {
+  test("a lookup fails until the bucket is read, and the device is then reported", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     const source = new BucketGroupSource({ bus: world.bus, log: world.log, catchUpMs: 0 });
     assertEquals(await codeOf(source, world), "E_GROUPS_NOT_READ transient");
@@ -126,7 +126,7 @@ function testWhatIsNotKnown(test: RegisterTest): void {
     });
   });
 
-  test("without the bucket there is an error for as long as it is not there", async (world) => {
+  test("a lookup fails for as long as the bucket is missing", async (world) => {
     await world.deleteBucket(BUCKETS.deviceGroups);
     const source = new BucketGroupSource({ bus: world.bus, log: world.log, catchUpMs: 50 });
     await followed(source, async () => {
@@ -139,7 +139,7 @@ function testWhatIsNotKnown(test: RegisterTest): void {
     });
   });
 
-  test("an end of the program ends a wait", async (world) => {
+  test("shutdown ends a pending wait", async (world) => {
     const silent = { bucket: () => new Promise<never>(() => {}), onStatus: () => () => {} };
     const source = new BucketGroupSource({ bus: silent, log: world.log, catchUpMs: 60_000 });
     const ending = new AbortController();
@@ -161,7 +161,7 @@ const MALFORMED: Readonly<Record<string, string>> = {
 };
 
 function testMalformed(test: RegisterTest): void {
-  test("a document that cannot be read holds its device alone, and is reported once", async (world) => {
+  test("an unreadable document blocks only its own device, and is reported once", async (world) => {
     await world.setGroups("bucket", "d2", ["edge"]);
     const log = createLogger({ sink: (line) => world.lines.push(line), format: "json" });
     await followed(new BucketGroupSource({ bus: world.bus, log }), async ({ source, told }) => {
@@ -191,7 +191,7 @@ function testMalformed(test: RegisterTest): void {
 
   for (const extra of [-1, 0, 1]) {
     const sizeBytes = DEVICE_GROUPS_MAX_BYTES + extra;
-    test(`a document of ${sizeBytes} bytes`, async (world) => {
+    test(`the size limit is applied to a document of ${sizeBytes} bytes`, async (world) => {
       const source = new BucketGroupSource({ bus: world.bus, log: world.log });
       await followed(source, async () => {
         const written = world.put("d1", documentOf(["edge"], sizeBytes));
@@ -208,7 +208,7 @@ function testMalformed(test: RegisterTest): void {
 }
 
 function testLoss(test: RegisterTest): void {
-  test("an outage is an error, never what was known before it; then what changed meanwhile is reported", async (world) => {
+  test("an outage gives an error, never stale groups, and changes are reported afterwards", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     await world.setGroups("bucket", "d2", ["edge"]);
     const [d1, d2] = [await world.device("d1"), await world.device("d2")];
@@ -226,7 +226,7 @@ function testLoss(test: RegisterTest): void {
     });
   });
 
-  test("a bucket that is lost is an error; one that is made again is what it holds", async (world) => {
+  test("a lost bucket is an error, and a recreated one is read afresh", async (world) => {
     await world.setGroups("bucket", "d1", ["edge"]);
     await world.setGroups("bucket", "d2", ["edge"]);
     const [d1, d2] = [await world.device("d1"), await world.device("d2")];

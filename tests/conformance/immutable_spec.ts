@@ -44,7 +44,7 @@ export function testImmutableSpec(test: (name: string, body: (store: ResourceSto
     assertEquals(await store.get("TaskRun", "upgrade"), created.resource);
   });
 
-  test("labels and status of a run change, and the same spec may be written again", async (store) => {
+  test("a run's labels and status can change, and the same spec can be rewritten", async (store) => {
     const created = await store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
     assert(created.ok);
     const input = { name: "upgrade", labels: { team: "edge" }, spec: runSpec() };
@@ -57,7 +57,7 @@ export function testImmutableSpec(test: (name: string, body: (store: ResourceSto
     assertEquals([reported.resource.status, reported.resource.spec], [STATUS, runSpec()]);
   });
 
-  test("a run that is deleted and made again is another run", async (store) => {
+  test("a deleted and recreated run is a different run", async (store) => {
     const first = await store.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
     assertEquals(await store.delete("TaskRun", "upgrade"), { ok: true });
     const spec = runSpec({ deadlineSeconds: 60 });
@@ -65,7 +65,7 @@ export function testImmutableSpec(test: (name: string, body: (store: ResourceSto
     assert(first.ok && second.ok && first.resource.metadata.uid !== second.resource.metadata.uid);
   });
 
-  test("a run's spec with a member that nothing would obey is refused", async (store) => {
+  test("a run's spec with an unsupported member is rejected", async (store) => {
     const bold = { ...runSpec(), systemUpgradeV1: { packages: ["vim"] } };
     const work = () => store.create("TaskRun", { name: "upgrade", labels: {}, spec: bold });
     const { code, field } = await assertRejects(work, FleetError);

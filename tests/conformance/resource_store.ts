@@ -54,7 +54,7 @@ async function problemOf(work: () => Promise<unknown>): Promise<[code: string, f
 }
 
 function testWrites(test: RegisterTest): void {
-  test("create() stores what was given and makes the rest", async (store) => {
+  test("create() stores the given fields and generates the rest", async (store) => {
     const created = made(await store.create("AgentRelease", { name: "stable", labels: { team: "edge" }, spec: SPEC }));
     const { uid, resourceVersion, creationTimestamp, ...metadata } = created.metadata;
     assertEquals(metadata, { name: "stable", labels: { team: "edge" }, generation: 1 });
@@ -79,7 +79,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals(second.metadata.generation, 1);
   });
 
-  test("kinds do not see one another, whatever the names", async (store) => {
+  test("kinds are isolated from each other, even with equal names", async (store) => {
     made(await store.create("Device", device("same")));
     made(await store.create("AgentRelease", { name: "same", labels: {}, spec: SPEC }));
     made(await store.create("AgentRelease", { name: "same.with.dots", labels: {}, spec: SPEC }));
@@ -92,7 +92,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals((await store.list("FleetDeployment")).length, 1);
   });
 
-  test("replace() raises the generation with the spec only, and keeps the status", async (store) => {
+  test("replace() raises the generation only for a spec change, and keeps the status", async (store) => {
     const created = made(await store.create("Device", device("d1")));
     const status = sampleDeviceStatus();
     const reported = made(await store.replaceStatus("Device", "d1", status, created.metadata.resourceVersion));
@@ -109,7 +109,7 @@ function testWrites(test: RegisterTest): void {
     assertEquals(await store.get("Device", "d1"), grouped);
   });
 
-  test("a replace() that changes nothing changes no version", async (store) => {
+  test("a no-op replace() keeps the version", async (store) => {
     const created = made(await store.create("Device", device("d1", ["edge"], { site: "x" })));
     const same = device("d1", ["edge"], { site: "x" });
     const again = made(await store.replace("Device", same, created.metadata.resourceVersion));
@@ -171,7 +171,7 @@ function testWrites(test: RegisterTest): void {
 }
 
 function testCompareAndSet(test: RegisterTest): void {
-  test("only the newest version may be written over or deleted", async (store) => {
+  test("only the newest version may be overwritten or deleted", async (store) => {
     const created = made(await store.create("Device", device("d1")));
     const old = created.metadata.resourceVersion;
     const newest = made(await store.replace("Device", device("d1", ["edge"]), old));
@@ -184,7 +184,7 @@ function testCompareAndSet(test: RegisterTest): void {
     assertEquals(await store.delete("Device", "d1", newest.metadata.resourceVersion), { ok: true });
   });
 
-  test("what is not there is not found", async (store) => {
+  test("a missing resource is reported as not found", async (store) => {
     const missing = { ok: false, why: "not-found" } as const;
     assertEquals(await store.replace("Device", device("d1"), "1"), missing);
     assertEquals(await store.replaceStatus("Device", "d1", sampleDeviceStatus(), "1"), missing);
@@ -192,7 +192,7 @@ function testCompareAndSet(test: RegisterTest): void {
     assertEquals(await store.get("Device", "d1"), null);
   });
 
-  test("of many writers at once exactly one wins each version", async (store) => {
+  test("exactly one of many concurrent writers wins each version", async (store) => {
     const groups = Array.from({ length: 16 }, (_, index) => `g${index}`);
     const creations = await Promise.all(groups.map((group) => store.create("Device", device("d1", [group]))));
     const [winner, ...others] = creations.filter((write) => write.ok);
@@ -209,7 +209,7 @@ function testCompareAndSet(test: RegisterTest): void {
 }
 
 function testValidation(test: RegisterTest): void {
-  test("a device is named by its id, and its label says so whatever was given", async (store) => {
+  test("a device is named by its ID, and its ID label is forced to match", async (store) => {
     const created = made(await store.create("Device", device("d1", [], { "device-id": "other", site: "x" })));
     assertEquals(created.metadata.labels, { "device-id": "d1", site: "x" });
     const { resourceVersion } = created.metadata;
@@ -223,7 +223,7 @@ function testValidation(test: RegisterTest): void {
     }
   });
 
-  test("a release's name is a resource name", async (store) => {
+  test("a release's name must be a valid resource name", async (store) => {
     for (const name of ["a..b", ".a", "a.", ">", "A", "a b"]) {
       const work = () => store.create("AgentRelease", { name, labels: {}, spec: SPEC });
       assertEquals(await problemOf(work), ["E_DECODE", "metadata.name"], name);
@@ -250,7 +250,7 @@ function testValidation(test: RegisterTest): void {
     assertEquals(await store.list("AgentRelease"), []);
   });
 
-  test("a deployment keeps the rules of every kind, and those of its containers", async (store) => {
+  test("a deployment is validated by the common rules and by its containers' rules", async (store) => {
     const created = made(await store.create("FleetDeployment", { name: "web.eu", labels: { a: "b" }, spec: WORKLOAD }));
     const status = { targets: 2, ready: 1, failed: 1, pending: 0, lastError: "d1: no image" };
     const { resourceVersion, uid } = created.metadata;
@@ -275,7 +275,7 @@ function testValidation(test: RegisterTest): void {
   });
 
   for (const extra of [LABELS_MAX - 2, LABELS_MAX - 1, LABELS_MAX]) {
-    test(`${extra} labels beside the forced one keep the limit of ${LABELS_MAX}`, async (store) => {
+    test(`the limit of ${LABELS_MAX} is applied to ${extra} labels beside the forced one`, async (store) => {
       const labels = Object.fromEntries(Array.from({ length: extra }, (_, index) => [`l${index}`, ""]));
       const work = () => store.create("Device", device("d1", [], labels));
       if (extra < LABELS_MAX) made(await work());
@@ -283,7 +283,7 @@ function testValidation(test: RegisterTest): void {
     });
   }
 
-  test("members that the contract does not know are not stored", async (store) => {
+  test("unknown members are not stored", async (store) => {
     const spec = { groups: ["edge"], shell: "rm -rf /" } as { groups: string[] };
     const created = made(await store.create("Device", { name: "d1", labels: {}, spec }));
     assertEquals(created.spec, { groups: ["edge"] });
@@ -292,7 +292,7 @@ function testValidation(test: RegisterTest): void {
 }
 
 function testReads(test: RegisterTest): void {
-  test("list() gives everything in order of name", async (store) => {
+  test("list() returns all resources sorted by name", async (store) => {
     assertEquals(await store.list("Device"), []);
     for (const name of ["d2", "d10", "d1"]) made(await store.create("Device", device(name)));
     await store.delete("Device", "d10");
@@ -301,7 +301,7 @@ function testReads(test: RegisterTest): void {
   });
 
   test(
-    "a document that cannot be read is an error by name, left out of a list, and can be deleted",
+    "an unreadable document fails a get, is left out of a list, and can be deleted",
     async (store, world) => {
       if (world.corrupt === undefined) return;
       made(await store.create("Device", device("d1")));

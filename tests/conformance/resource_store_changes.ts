@@ -8,7 +8,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import { device, EventTaker, made, type RegisterTest, SPEC } from "../../testing/conformance/store_subject.ts";
 
 export function testChanges(test: RegisterTest): void {
-  test("changes() reports everything, or of what a watch has not told yet", async (store, world) => {
+  test("changes() reports everything, or only what a watch has not yet delivered", async (store, world) => {
     const d1 = made(await store.create("Device", device("d1")));
     const d2 = made(await store.create("Device", device("d2")));
     const told = made(await store.create("Device", device("d3")));
@@ -36,7 +36,7 @@ export function testChanges(test: RegisterTest): void {
     assertEquals([found.get("d1"), found.get("d2")], ["delete", changed]);
   });
 
-  test("changes() of a store that is behind what the caller has seen is an error", async (store) => {
+  test("changes() fails if the store is behind what the caller has seen", async (store) => {
     const { metadata: { resourceVersion } } = made(await store.create("Device", device("d1")));
     const changes = (notOlderThan: string) => store.changes("Device", { since: null, notOlderThan }, () => {});
     await changes(resourceVersion);
@@ -46,7 +46,7 @@ export function testChanges(test: RegisterTest): void {
 }
 
 export function testWatch(test: RegisterTest): void {
-  test("a watch reports what is there, then every change, of its own kind only", async (store) => {
+  test("a watch reports existing resources, then every change, of its own kind only", async (store) => {
     made(await store.create("Device", device("d1")));
     made(await store.create("Device", device("gone")));
     await store.delete("Device", "gone");
@@ -69,7 +69,7 @@ export function testWatch(test: RegisterTest): void {
     await events.end();
   });
 
-  test("a watch reports documents that cannot be read, and goes on", async (store, world) => {
+  test("a watch reports unreadable documents and continues", async (store, world) => {
     if (world.corrupt === undefined) return;
     await world.corrupt("Device", "d1");
     const events = new EventTaker(store, "Device");

@@ -164,7 +164,7 @@ function decodedMembers(decoder: Decoder<unknown>, documented: Members, path = "
 }
 
 for (const [name, decoder] of Object.entries(DOCUMENTS)) {
-  Deno.test(`docs/reference/wire/ has every member of ${name}, and whether it is required`, () => {
+  Deno.test(`docs/reference/wire/ lists every member of ${name}, and whether it is required`, () => {
     const documented = documentedMembers(name);
     const decoded = decodedMembers(decoder, documented);
     // The conventions say once that a document has a required `schema`.
@@ -175,7 +175,7 @@ for (const [name, decoder] of Object.entries(DOCUMENTS)) {
   });
 }
 
-Deno.test("docs/reference/wire/ has no table of a document that is not compared", () => {
+Deno.test("docs/reference/wire/ has no document table that goes unchecked", () => {
   const marked = [...page.matchAll(/<!-- document: (\w+) -->/g)].flatMap(([, name]) => name ?? []);
   assertEquals(marked.sort(), [...Object.keys(DOCUMENTS), ...WITHOUT_STRUCTURE].sort());
 });
@@ -196,7 +196,7 @@ Deno.test("docs/reference/wire/ explains every code, phase and step", () => {
   assertEquals(codesIn(durable?.[2]), [...DURABLE_PHASES]);
 });
 
-Deno.test("docs/reference/wire/ has every bucket with its bound", () => {
+Deno.test("docs/reference/wire/ lists every bucket with its limit", () => {
   const rows = tableAfter("<!-- table: buckets -->");
   const documented = new Map(rows.map(([bucket, , , , storage, bytes]) => [codesIn(bucket)[0], [storage, bytes]]));
   assertEquals([...documented.keys()].sort(), BUCKET_SPECS.map(({ name }) => name).sort());

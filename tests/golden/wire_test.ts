@@ -18,7 +18,7 @@ function encoded(document: unknown): string {
 }
 
 for (const sample of WIRE_SAMPLES) {
-  Deno.test(`golden ${sample.name}: written as reviewed, decoded, written again`, async () => {
+  Deno.test(`golden ${sample.name} matches the reviewed file and round-trips`, async () => {
     await assertGolden(`wire/${sample.name}.json`, encoded(sample.document));
     const bytes = await Deno.readFile(new URL(`${sample.name}.json`, DIRECTORY));
     const decoded = decodeBytes(sample.decoder, bytes, sample.maxBytes);
@@ -27,12 +27,12 @@ for (const sample of WIRE_SAMPLES) {
   });
 }
 
-Deno.test("golden digests: the canonical digest of every sample, for implementations in other languages", async () => {
+Deno.test("the golden digests match every sample's canonical digest", async () => {
   const digests = WIRE_SAMPLES.map(({ name, document }) => [`${name}.json`, canonicalDigest(document)]);
   await assertGolden("wire/digests.json", encoded(Object.fromEntries(digests)));
 });
 
-Deno.test("golden directory: no file without a sample", async () => {
+Deno.test("every golden file has a sample", async () => {
   const files = [];
   for await (const entry of Deno.readDir(DIRECTORY)) files.push(entry.name);
   assertEquals(files.sort(), [...WIRE_SAMPLES.map(({ name }) => `${name}.json`), "digests.json"].sort());
@@ -48,7 +48,7 @@ function tryDecode(sample: WireSample, bytes: Uint8Array, what: string): boolean
   }
 }
 
-Deno.test("golden samples cut at any byte give E_DECODE and nothing else", () => {
+Deno.test("golden samples truncated at any byte fail only with E_DECODE", () => {
   for (const sample of WIRE_SAMPLES) {
     const bytes = new TextEncoder().encode(JSON.stringify(sample.document));
     for (let length = 0; length < bytes.byteLength; length++) {

@@ -18,7 +18,7 @@ deviceTest(`a run of the lab on ${SYSTEM} that is killed leaves no process and n
 });
 
 deviceTest(
-  `a run of the lab on ${SYSTEM} that is told to end ends its tests first, and leaves no process`,
+  `a run of the lab on ${SYSTEM} that is interrupted stops its tests first, and leaves no process`,
   problem,
   () =>
     assertInterruptible({
@@ -31,7 +31,7 @@ deviceTest(
 const makingProblem = problem ?? (hasTool("mmdebstrap") ? undefined : "needs mmdebstrap");
 
 deviceTest(
-  `a run of the lab on ${SYSTEM} that is told to end while it makes the image leaves no process`,
+  `a run of the lab on ${SYSTEM} that is interrupted while it builds the image leaves no process`,
   makingProblem,
   () => assertInterruptible({ args: ["lab", "--system", SYSTEM, "--images"], until: "mmdebstrap" }),
 );

@@ -18,7 +18,7 @@ reboot        -                 ok (22 s)
   );
 });
 
-Deno.test("renderFigures() shows what was measured, and nothing when nothing was", () => {
+Deno.test("renderFigures() shows the measurements, or nothing if there are none", () => {
   assertEquals(
     renderFigures(RESULTS),
     `FIGURE               debian-12         debian-13

@@ -21,7 +21,7 @@ async function kill(run: Deno.ChildProcess): Promise<void> {
   await run.status;
 }
 
-Deno.test("makeRunFolder() removes the folders of runs that were killed, and none of a run that goes on", async () => {
+Deno.test("makeRunFolder() removes the folders of killed runs, but not of a live one", async () => {
   const cache = await Deno.makeTempDir();
   const killed = await startRun(cache);
   const living = await startRun(cache);

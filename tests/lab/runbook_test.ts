@@ -1,7 +1,7 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { runbookCommands } from "./runbook.ts";
 
-Deno.test("the runbooks have the commands that the lab types, in the steps from which it takes them", async () => {
+Deno.test("the runbooks contain the commands that the lab runs, in the expected steps", async () => {
   assertEquals(await runbookCommands("Quarantined"), [
     ["fleet-updater repair"],
     [],
@@ -19,7 +19,7 @@ Deno.test("the runbooks have the commands that the lab types, in the steps from 
   ]);
 });
 
-Deno.test("a section without steps is no runbook", async () => {
+Deno.test("a section without steps is not a runbook", async () => {
   await assertRejects(() => runbookCommands("LinkUnusable"), Error, "no steps");
   await assertRejects(() => runbookCommands("No such section"), Error, "no steps");
 });

@@ -18,7 +18,7 @@ for (const system of LAB_SYSTEMS) {
     async (bounds) => createSystemdSubject(await shared.get(), bounds),
     { sharesDevice: true },
   );
-  Deno.test(`systemd adapter on ${system}: a drop-in that limits starts refuses none of the updater's`, async () => {
+  Deno.test(`systemd adapter on ${system}: a start limit in a drop-in never blocks the updater`, async () => {
     const device = await shared.get();
     await using subject = await createSystemdSubject(device, CALM);
     const folder = `/run/systemd/system/${subject.manager.unit}.d`;

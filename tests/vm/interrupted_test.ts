@@ -15,7 +15,7 @@ deviceTest(
 );
 
 deviceTest(
-  `a run of machines in a machine with ${SYSTEM}: one that is told to end ends its tests first, and leaves no process`,
+  `a run of machines in a machine with ${SYSTEM}: an interrupted one stops its tests first, and leaves no process`,
   problem,
   () => {
     const image = vmImage(SYSTEM).folder;

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { machineCommand } from "./vm_hardware.ts";
 
-Deno.test("machineCommand() is the emulator of the architecture, with its board, its console and the ports", () => {
+Deno.test("machineCommand() runs the architecture's emulator with its board, console and ports", () => {
   const parts = { disk: "/disk.img", kernel: "/vmlinuz", ports: [[4000, 22], [4001, 23]] } as const;
   for (
     const [arch, program, board, console] of [

@@ -13,13 +13,13 @@ async function readText(connection: Deno.Conn): Promise<string> {
   return text;
 }
 
-Deno.test("readRun() reads code, output and error output, and refuses what is not whole", () => {
+Deno.test("readRun() reads the exit code, stdout and stderr, and rejects incomplete input", () => {
   const whole = encoder.encode("3 4 5\nout\nerror");
   assertEquals(readRun(whole), { code: 3, stdout: "out\n", stderr: "error" });
   for (const length of [0, 3, 6, whole.length - 1]) assertEquals(readRun(whole.subarray(0, length)), null, `${length}`);
 });
 
-Deno.test("wrapCommand() makes a shell run a command with its input and say how it ended", async () => {
+Deno.test("wrapCommand() makes a shell run a command with its input and report its exit", async () => {
   const input = "a 'quoted' line\n".repeat(100);
   const script = wrapCommand(`sh -c ${shellQuote("cat; echo it\\'s bad >&2; exit 7")}`, input)
     .replaceAll("/run/vm.XXXXXX", "/tmp/vm.XXXXXX");
@@ -30,7 +30,7 @@ Deno.test("wrapCommand() makes a shell run a command with its input and say how 
   assertEquals(readRun((await child.output()).stdout), { code: 7, stdout: input, stderr: "it's bad\n" });
 });
 
-Deno.test("runScript() gives null when nobody answers, when the time is over and when the machine ends", async () => {
+Deno.test("runScript() returns null on no answer, on timeout and when the machine stops", async () => {
   const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const accepted: Deno.Conn[] = [];
   const accepting = (async () => {
@@ -46,7 +46,7 @@ Deno.test("runScript() gives null when nobody answers, when the time is over and
   assertEquals(await runScript(port, "true", { stdin: "", timeoutMs: 60_000, ended: never }), null);
 });
 
-Deno.test("sendFiles() sends what is new, under the name that it is given", async () => {
+Deno.test("sendFiles() sends only new files, under the given names", async () => {
   const directory = await Deno.makeTempDir();
   try {
     await Deno.mkdir(`${directory}/here/deep`, { recursive: true });
@@ -74,7 +74,7 @@ Deno.test("sendFiles() sends what is new, under the name that it is given", asyn
   }
 });
 
-Deno.test("bridgeSocket() carries both directions and the end of each", async () => {
+Deno.test("bridgeSocket() forwards data and EOF in both directions", async () => {
   const directory = await Deno.makeTempDir();
   try {
     const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });

@@ -37,7 +37,7 @@ Deno.test("recordDecoder() refuses unknown phases, steps that a phase does not h
   assert(rejected({ targetPath: "/usr/lib/harmony-fleet/fleet-agent-v1.0.0" }).includes("transaction.targetPath"));
 });
 
-Deno.test("a transaction keeps the newest transitions, at the limit, one below and one above", () => {
+Deno.test("a transaction keeps the newest transitions up to the limit", () => {
   for (const count of [TRANSITIONS_MAX - 1, TRANSITIONS_MAX, TRANSITIONS_MAX + 1]) {
     let { record, transaction } = preparing();
     for (let index = 1; index < count; index++) {

@@ -35,7 +35,7 @@ function verdict(outcome: RunOutcome): string {
   return judged.kind === "passed" ? "passed" : `${judged.reason} ${judged.failureClass}`;
 }
 
-Deno.test("a report that passed with the right version passes", () => {
+Deno.test("a successful report with the right version passes", () => {
   assertEquals(verdict(run(report())), "passed");
   assertEquals(verdict(run(`\n${JSON.stringify(report())}\n`)), "passed");
 });
@@ -46,7 +46,7 @@ Deno.test("another version or architecture is the candidate's fault, whatever el
   assertEquals(verdict(run(report({ arch: "aarch64" }))), "ArchMismatch version");
 });
 
-Deno.test("failed checks are sorted by their class, and by their step where they name none", () => {
+Deno.test("failed checks are classified by their class, or else by their step", () => {
   const cases: readonly (readonly [Partial<SelfTestCheck>[], string])[] = [
     [[{ name: "nats", failureClass: "environment" }], "EnvironmentUnavailable environment"],
     [[{ name: "snapshot" }], "EnvironmentUnavailable environment"],
@@ -68,7 +68,7 @@ Deno.test("a report that contradicts itself or its exit does not pass", () => {
   assertEquals(verdict(run({ ...failing({}), passed: true })), "SelfTestFailed version");
 });
 
-Deno.test("an exit without a report is the candidate's fault, but for exit 75", () => {
+Deno.test("an exit without a report is the candidate's fault, except for exit 75", () => {
   for (const text of ["", "x", "{}", JSON.stringify(report()).repeat(2), `starting\n${JSON.stringify(report())}`]) {
     for (const exitCode of [0, 1, 64, 78]) assertEquals(verdict(run(text, { exitCode })), "ReportInvalid version");
     assertEquals(verdict(run(text, { exitCode: 75 })), "EnvironmentUnavailable environment");
@@ -83,7 +83,7 @@ Deno.test("a report is read up to its limit", () => {
   assertEquals(verdict(run(text.padEnd(SELF_TEST_REPORT_MAX_BYTES + 1))), "ReportInvalid version");
 });
 
-Deno.test("other ends are what they are", () => {
+Deno.test("a timeout, oversized output, a signal and a cancellation each have their own verdict", () => {
   assertEquals(verdict(run(report(), { end: "timeout" })), "ProbeTimeout version");
   assertEquals(verdict(run(report(), { end: "output" })), "ProbeOutputTooLarge version");
   assertEquals(verdict(run("", { end: "signal", signal: "SIGSEGV" })), "ProbeKilled version");

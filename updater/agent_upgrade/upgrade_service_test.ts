@@ -25,14 +25,14 @@ function sample(name: string): UpdaterRecord {
   return record;
 }
 
-Deno.test("admit() begins an attempt on a device at rest only", () => {
+Deno.test("admit() starts an attempt only on an idle device", () => {
   for (const [name, record] of Object.entries(SAMPLE_RECORDS)) {
     const rest = ["no transaction", "committed", "failed"].includes(name);
     assertEquals(decide(record), rest ? "admit" : name === "rollback-failed" ? "E_QUARANTINED" : "E_BUSY", name);
   }
 });
 
-Deno.test("admit() refuses what is not for this device or this updater, before anything that passes with time", () => {
+Deno.test("admit() refuses an attempt for another device or updater before any temporary refusal", () => {
   const blocked = { reserveComplete: false, stopping: true };
   assertEquals(decide(EMPTY_RECORD, { ...OTHER, deviceId: "device-2" }, blocked), "E_WRONG_DEVICE");
   assertEquals(decide(EMPTY_RECORD, { ...OTHER, arch: "aarch64" }, blocked), "E_WRONG_ARCH");
@@ -41,12 +41,12 @@ Deno.test("admit() refuses what is not for this device or this updater, before a
   assertEquals(decide(EMPTY_RECORD, oci, { schemes: ["https", "oci"] }), "admit");
 });
 
-Deno.test("admit() refuses for a time while stopping, or without the journal's reserve", () => {
+Deno.test("admit() refuses temporarily while stopping, or without the journal's reserve", () => {
   assertEquals(decide(EMPTY_RECORD, OTHER, { stopping: true }), "E_STOPPING");
   assertEquals(decide(EMPTY_RECORD, OTHER, { reserveComplete: false }), "E_NO_RESERVE");
 });
 
-Deno.test("admit() attaches a repeated attempt that is active, and refuses its UUID with other content", () => {
+Deno.test("admit() attaches to a repeated active attempt, and refuses its UUID with different content", () => {
   const attempt = sampleAttempt();
   for (
     const name of ["preparing", "activating (stopping)", "activating (starting)", "rolling-back", "failed (restart)"]

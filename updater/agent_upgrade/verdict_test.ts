@@ -21,7 +21,7 @@ function classOf(outcome: StartOutcome): string {
   return event.kind === "StartFailed" ? `${event.failure.failureClass} ${event.failure.reason}` : event.kind;
 }
 
-Deno.test("judgeStart() blames the binary forevery end that is its own doing", () => {
+Deno.test("judgeStart() blames the binary for every failure that it causes", () => {
   assertEquals(classOf(failed({ result: "protocol", exitCode: 0 })), "version ExitedBeforeReady");
   assertEquals(classOf(failed({ exitCode: 1 })), "version ExitedBeforeReady");
   assertEquals(classOf(failed({ exitCode: EXIT_ENVIRONMENT - 1 })), "version ExitedBeforeReady");
@@ -35,7 +35,7 @@ Deno.test("judgeStart() blames the binary forevery end that is its own doing", (
   assertEquals(classOf(failed({ result: "timeout", statusText: step })), "version NeverReady");
 });
 
-Deno.test("judgeStart() blames the environment when the machine is short of something", () => {
+Deno.test("judgeStart() blames the environment when the machine is short of resources", () => {
   assertEquals(classOf(failed({ result: "oom-kill", signal: "SIGKILL" })), "environment EnvironmentUnavailable");
   assertEquals(classOf(failed({ result: "signal", signal: "SIGKILL" })), "environment EnvironmentUnavailable");
   assertEquals(classOf(failed({ result: "resources" })), "environment EnvironmentUnavailable");
@@ -51,14 +51,14 @@ Deno.test("judgeStart() blames the environment for exit 75 and for a timeout whi
   }
 });
 
-Deno.test("judgeStart() takes a canceled, refused or lost job for no verdict", () => {
+Deno.test("judgeStart() gives no verdict for a canceled, refused or lost job", () => {
   for (const why of ["canceled", "refused", "bus-error", "stopping"] as const) {
     assertEquals(classOf({ kind: "no-verdict", why, message: "Job canceled" }), "JobInconclusive");
   }
   assertEquals(classOf({ kind: "ready" }), "ServiceStarted");
 });
 
-Deno.test("judgeStart() keeps what the candidate left behind", () => {
+Deno.test("judgeStart() keeps the candidate's post-mortem", () => {
   const event = judgeStart(
     failed({ exitCode: 3, statusText: "[podman] no socket", lastLines: ["one", "two"], invocationId: "f00d" }),
     "fleet-agent.service",
@@ -77,7 +77,7 @@ Deno.test("judgeStart() keeps what the candidate left behind", () => {
   });
 });
 
-Deno.test("judgeStop() has one event for each end", () => {
+Deno.test("judgeStop() maps each outcome to one event", () => {
   assertEquals(judgeStop({ kind: "stopped" }).kind, "ServiceStopped");
   assertEquals(judgeStop({ kind: "not-stopped", message: "a process is left" }).kind, "StopFailed");
   assertEquals(judgeStop({ kind: "no-verdict", message: "no bus" }).kind, "JobInconclusive");
@@ -87,19 +87,19 @@ function found(overrides: Partial<PostMortem>): PostMortem {
   return { stage: "start", result: "exit-code", ...overrides };
 }
 
-Deno.test("boundedPostMortem() keeps what fits as it is", () => {
+Deno.test("boundedPostMortem() leaves a small post-mortem unchanged", () => {
   const small = found({ exitCode: 1, statusText: "[nats] waits", lastLines: ["a line"], durationMs: 5 });
   assertEquals(boundedPostMortem(small), small);
 });
 
-Deno.test("boundedPostMortem() keeps the newest lines, at the limit, one below and one above", () => {
+Deno.test("boundedPostMortem() keeps the newest lines up to the limit", () => {
   for (const count of [POST_MORTEM_LINES_MAX - 1, POST_MORTEM_LINES_MAX, POST_MORTEM_LINES_MAX + 1]) {
     const lastLines = Array.from({ length: count }, (_, index) => `line ${index}`);
     assertEquals(boundedPostMortem(found({ lastLines })).lastLines, lastLines.slice(-POST_MORTEM_LINES_MAX));
   }
 });
 
-Deno.test("boundedPostMortem() cuts a line and a status at their limits", () => {
+Deno.test("boundedPostMortem() truncates a line and a status at their limits", () => {
   for (const extra of [-1, 0, 1]) {
     const line = "x".repeat(POST_MORTEM_LINE_MAX_CHARS + extra);
     const kept = boundedPostMortem(found({ lastLines: [line] })).lastLines?.[0] ?? "";
@@ -110,7 +110,7 @@ Deno.test("boundedPostMortem() cuts a line and a status at their limits", () => 
   }
 });
 
-Deno.test("boundedPostMortem() is a legal document of at most 8 KiB, whatever was printed", () => {
+Deno.test("boundedPostMortem() returns a valid document of at most 8 KiB, whatever was printed", () => {
   const hostile = "\u0000\u001b[2J\ud800€".repeat(400);
   const result = boundedPostMortem(found({
     result: hostile,

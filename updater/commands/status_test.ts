@@ -22,7 +22,7 @@ function rendered(name: string, changes = {}): string {
   return renderState({ ...IDLE, systemUpgrade: statusOfRun({ ...run, ...changes }) });
 }
 
-Deno.test("renderState() shows a person how the last system upgrade went, and where to read on", () => {
+Deno.test("renderState() shows how the last system upgrade went, and where to find more", () => {
   assertEquals(renderState(IDLE).split("\n"), ["updater    1.0.0 (https, AptFullUpgradeV1)", "upgrade    none yet"]);
   assertEquals(rendered("failed").split("\n").slice(2), [
     "system     failed since 2026-06-01T12:00:01.000Z (UpgradeFailed)",
@@ -41,7 +41,7 @@ Deno.test("renderState() shows a person how the last system upgrade went, and wh
   );
 });
 
-Deno.test("renderState() says what root does about a ledger that cannot be trusted", () => {
+Deno.test("renderState() tells root what to do about an untrusted ledger", () => {
   const shown = renderState({ ...IDLE, ledgerProblem: "Cannot trust the ledger /x: its checksum is wrong" });
   assertStringIncludes(shown, "ledger     Cannot trust the ledger");
   assertStringIncludes(shown, "fleet-updater repair --renew-ledger");
@@ -66,7 +66,7 @@ Deno.test("renderState() says how to replace an agent that does not run, unless 
 const FOREIGN = "\u001b]0;x\u0007a\u009b2J\nupgrade    to 9.9.9: complete\u202e";
 const ESCAPED = "\\u001b]0;x\\u0007a\\u009b2J\\nupgrade    to 9.9.9: complete\\u202e";
 
-Deno.test("what agents and candidates said cannot steer root's terminal, nor add a line", () => {
+Deno.test("output from agents and candidates cannot control root's terminal or add a line", () => {
   const record = SAMPLE_RECORDS["rollback-failed"];
   const state = updaterStateOf(record ?? { transaction: null, history: [] }, {
     updaterVersion: "1.0.0",
@@ -97,7 +97,7 @@ Deno.test("what agents and candidates said cannot steer root's terminal, nor add
   }
 });
 
-Deno.test("renderState() names a link and a disk that keep upgrades from beginning", () => {
+Deno.test("renderState() names a link and a disk that block upgrades", () => {
   const lines = renderState({ ...IDLE, linkProblem: "it selects nothing", journalProblem: "it is read-only" }).split(
     "\n",
   );

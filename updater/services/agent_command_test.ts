@@ -8,7 +8,7 @@ function elf(machine: number, size = 20): Uint8Array {
   return head.subarray(0, size);
 }
 
-Deno.test("formatProblem() takes programs for this machine and scripts", () => {
+Deno.test("formatProblem() accepts programs for this machine and scripts", () => {
   assertEquals(formatProblem(elf(62), "x86_64"), undefined);
   assertEquals(formatProblem(elf(183), "aarch64"), undefined);
   assertEquals(formatProblem(new TextEncoder().encode("#!/bin/sh\n"), "aarch64"), undefined);
@@ -20,7 +20,7 @@ Deno.test("formatProblem() names the other machine", () => {
   assertStringIncludes(formatProblem(elf(243), "x86_64") ?? "", "machine 243");
 });
 
-Deno.test("formatProblem() refuses what is neither", () => {
+Deno.test("formatProblem() rejects a file that is neither a program nor a script", () => {
   const texts = ["", "#", "echo hello", "\u007fELF", "MZ", "{}"];
   for (const text of texts) {
     assertStringIncludes(formatProblem(new TextEncoder().encode(text), "x86_64") ?? "", "neither");

@@ -15,11 +15,11 @@ Deno.test("decodeStat() recognizes zombies", () => {
   assertEquals(decodeStat(77, `77 (sh) D ${TAIL}`)?.ended, false);
 });
 
-Deno.test("decodeStat() takes nothing else", () => {
+Deno.test("decodeStat() rejects anything else", () => {
   for (const text of ["", "77 (sh)", "77 (sh) S", "77 (sh) S 1 x 2"]) assertEquals(decodeStat(77, text), null);
 });
 
-Deno.test("the process table knows this process, and no process without an id", () => {
+Deno.test("the process table finds this process, and nothing for an unused ID", () => {
   const own = processInfo(Deno.pid);
   assertEquals([own?.pid, own?.ended], [Deno.pid, false]);
   assert((own?.startTicks ?? 0) > 0);
@@ -28,7 +28,7 @@ Deno.test("the process table knows this process, and no process without an id", 
   assertEquals(currentBootId()?.length, 36);
 });
 
-Deno.test("ids that address every process are refused", () => {
+Deno.test("IDs that address every process are refused", () => {
   for (const id of [0, 1, -1, NaN, 1.5, Infinity]) {
     assertEquals(sendSignal(id, "SIGCONT"), false);
     assertEquals(signalGroup(id, "SIGCONT"), false);

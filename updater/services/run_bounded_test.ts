@@ -6,7 +6,7 @@ function of(text: string): string[] {
   return lastLines(new TextEncoder().encode(text));
 }
 
-Deno.test("lastLines() keeps the last lines, at the limit and around it", () => {
+Deno.test("lastLines() keeps the last lines up to the limit", () => {
   const lines = (count: number) => Array.from({ length: count }, (_, index) => `line ${index}`);
   for (const count of [0, 1, POST_MORTEM_LINES_MAX - 1, POST_MORTEM_LINES_MAX]) {
     assertEquals(of(lines(count).join("\n")), lines(count));
@@ -14,7 +14,7 @@ Deno.test("lastLines() keeps the last lines, at the limit and around it", () => 
   assertEquals(of(lines(POST_MORTEM_LINES_MAX + 1).join("\n")), lines(POST_MORTEM_LINES_MAX + 1).slice(1));
 });
 
-Deno.test("lastLines() cuts a line at its limit", () => {
+Deno.test("lastLines() truncates a line at its limit", () => {
   for (const length of [POST_MORTEM_LINE_MAX_CHARS - 1, POST_MORTEM_LINE_MAX_CHARS]) {
     assertEquals(of("x".repeat(length)), ["x".repeat(length)]);
   }

@@ -37,7 +37,7 @@ async function read(sizeBytes: number, pieceBytes: number): Promise<[string, num
   return [outcome.kind, outcome.kind === "request" ? outcome.bytes.byteLength : 0, client.memoryBytes];
 }
 
-Deno.test("readRequest() takes a request up to its limit, and memory in proportion to it, however it drips", async () => {
+Deno.test("readRequest() reads up to its limit in proportional memory, however slowly data arrives", async () => {
   for (const sizeBytes of [0, SOCKET_MESSAGE_MAX_BYTES - 1, SOCKET_MESSAGE_MAX_BYTES]) {
     const [kind, length, memoryBytes] = await read(sizeBytes, 7);
     assertEquals([kind, length], ["request", sizeBytes]);

@@ -49,7 +49,7 @@ Deno.test("admitUpgrade() answers a repeated attempt with its status, before any
   assertEquals(decide(later, { expiresAt: iso(START + 1) }, worst), "E_UUID_REUSED");
 });
 
-Deno.test("admitUpgrade() refuses for good what will never fit", () => {
+Deno.test("admitUpgrade() permanently refuses an attempt that can never run", () => {
   assertEquals(decide(EMPTY_LEDGER, { deviceId: "device-2" }), "E_WRONG_DEVICE");
   assertEquals([-1, 0, 1].map((ms) => decide(EMPTY_LEDGER, { expiresAt: iso(START + ms) })), [
     "E_EXPIRED",
@@ -63,7 +63,7 @@ Deno.test("admitUpgrade() refuses for good what will never fit", () => {
   );
 });
 
-Deno.test("admitUpgrade() judges expiry by a sane clock that never runs back", () => {
+Deno.test("admitUpgrade() judges expiry by a sane clock that never goes backwards", () => {
   assertEquals(decide(EMPTY_LEDGER, { expiresAt: iso(START - 1) }, { nowMs: 1_000 }), "E_CLOCK_INSANE");
   const seen: Ledger = { ...EMPTY_LEDGER, clockMs: START + 60_000 };
   assertEquals(decide(seen, { expiresAt: iso(START + 30_000) }), "E_EXPIRED");
@@ -71,14 +71,14 @@ Deno.test("admitUpgrade() judges expiry by a sane clock that never runs back", (
   assertEquals(decide({ ...seen, clockMs: START + CLOCK_SKEW_MAX_MS + 1 }), "E_CLOCK_INSANE");
 });
 
-Deno.test("admitUpgrade() refuses what may have run before a repair lost the ledger", () => {
+Deno.test("admitUpgrade() refuses an attempt that may have run before a repair lost the ledger", () => {
   const lostUntilMs = START - 60_000;
   const createdAt = (ms: number) => ({ createdAt: iso(lostUntilMs + CLOCK_SKEW_MAX_MS + ms) });
   const decisions = [-1, 0, 1].map((ms) => decide({ ...EMPTY_LEDGER, lostUntilMs }, createdAt(ms), { nowMs: START }));
   assertEquals(decisions, ["E_LEDGER_LOST", "E_LEDGER_LOST", "admit"]);
 });
 
-Deno.test("admitUpgrade() lets wait what passes with time", () => {
+Deno.test("admitUpgrade() defers an attempt for temporary obstacles", () => {
   assertEquals(decide(EMPTY_LEDGER, {}, { stopping: true }), "E_STOPPING");
   assertEquals(decide(EMPTY_LEDGER, {}, { quarantined: true }), "E_QUARANTINED");
   assertEquals(decide(EMPTY_LEDGER, {}, { agentUpgradeActive: true }), "E_BUSY");
@@ -87,7 +87,7 @@ Deno.test("admitUpgrade() lets wait what passes with time", () => {
   assertEquals(decide(ledgerOf("failed"), OTHER), "admit");
 });
 
-Deno.test("admitUpgrade() remembers as many attempts as its limit says, until they have expired", () => {
+Deno.test("admitUpgrade() remembers attempts up to its limit, until they expire", () => {
   const full = (count: number, expiresAtMs: number): Ledger => ({
     ...EMPTY_LEDGER,
     entries: Array.from({ length: count }, (_, index) => ({
@@ -110,7 +110,7 @@ Deno.test("admitUpgrade() remembers as many attempts as its limit says, until th
 const NOW = Date.UTC(2026, 5, 1);
 const SANE = { nowMs: NOW, ledgerClockMs: 0, createdAtMs: NOW };
 
-Deno.test("clockProblem() at its limits: never set, set back, behind the attempt", () => {
+Deno.test("clockProblem() detects a clock that is unset, set back or behind the attempt", () => {
   const isImplausible = (facts: Partial<typeof SANE>) => clockProblem({ ...SANE, ...facts }) !== undefined;
   const early = (nowMs: number) => ({ nowMs, createdAtMs: nowMs });
   assertEquals(
@@ -127,7 +127,7 @@ Deno.test("clockProblem() at its limits: never set, set back, behind the attempt
   assertEquals(isImplausible({ createdAtMs: 0 }), false);
 });
 
-Deno.test("hasExpired() goes by the later of clock and ledger", () => {
+Deno.test("hasExpired() uses the later of clock and ledger", () => {
   assertEquals([-1, 0, 1].map((ms) => hasExpired(NOW + ms, SANE)), [true, true, false]);
   assertEquals(hasExpired(NOW + 5, { ...SANE, ledgerClockMs: NOW + 5 }), true);
 });

@@ -57,7 +57,7 @@ Deno.test("reboot() respects an inhibitor and names it", async () => {
   assertEquals(orders(), 0);
 });
 
-Deno.test("reboot() waits for the end of the process once it shows, also after those who delay it", async () => {
+Deno.test("reboot() waits for shutdown once it has begun, even if inhibitors delay it", async () => {
   for (const delayMs of [0, 5_000]) {
     const { clock, host, orders } = machine({ delayMs });
     let settled = false;
@@ -70,7 +70,7 @@ Deno.test("reboot() waits for the end of the process once it shows, also after t
   }
 });
 
-Deno.test("spaces() asks for the file systems that are there; a reboot is due when the system says so", async () => {
+Deno.test("spaces() queries the existing file systems, and a reboot is due when the system says so", async () => {
   const { disk, host } = machine({});
   for (const path of ["/usr", "/var/cache/apt/archives", "/boot"]) await disk.makeDirectory(path, 0o755);
   assertEquals((await host.spaces()).map(({ path, device }) => `${path} ${device}`), [
@@ -91,7 +91,7 @@ Deno.test("spaces() asks for the file systems that are there; a reboot is due wh
   assertEquals(await host.isRebootDue(), true);
 });
 
-Deno.test("parseInhibitors() names who refuses a shutdown, and nobody who delays it or minds something else", () => {
+Deno.test("parseInhibitors() names only the inhibitors that block a shutdown", () => {
   const listed = 'a(ssssuu) 4 "sleep" "NetworkManager" "needs to turn off networks" "delay" 0 401 ' +
     '"handle-power-key:shutdown:sleep" "lab" "a \\"long\\" copy" "block" 0 77 "shutdown" "apt" "asks" "delay" 0 78 ' +
     '"handle-lid-switch" "desktop" "has a screen" "block" 1000 79';
@@ -99,7 +99,7 @@ Deno.test("parseInhibitors() names who refuses a shutdown, and nobody who delays
   assertEquals([parseInhibitors("a(ssssuu) 0"), parseInhibitors("")], [[], []]);
 });
 
-Deno.test("parseInhibitors() reads whatever fits the bound of a system's tool, at the cost of its size", () => {
+Deno.test("parseInhibitors() parses the largest tool output in linear time", () => {
   const inhibitor = (why: string) => `"shutdown" "lab" "${why}" "block" 0 77`;
   // Every quote could begin a text: a reader that went back for each of them would take hours.
   const quotes = '\\"'.repeat(SYSTEM_TOOL_OUTPUT_MAX_BYTES / 2);

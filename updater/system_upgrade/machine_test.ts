@@ -52,7 +52,7 @@ function reasonOf(body: SystemEvent): string {
   return body.kind === "StepFailed" ? body.failure.reason : body.kind;
 }
 
-Deno.test("CheckHost lets old kernels go before it asks for room, and touches nothing where a disk takes no file", async () => {
+Deno.test("CheckHost removes old kernels before it checks space, and touches nothing on an unwritable disk", async () => {
   const check = { kind: "CheckHost", attemptId: ATTEMPT } as const;
   const full = device({});
   assertEquals([reasonOf(await full.run(check)), full.removals], ["HostChecked", [ATTEMPT]]);
@@ -62,7 +62,7 @@ Deno.test("CheckHost lets old kernels go before it asks for room, and touches no
   assertEquals([reasonOf(await readOnly.run(check)), readOnly.removals], ["ReadOnlyFileSystem", []]);
 });
 
-Deno.test("a kernel that comes needs room where the present one is; other packages need that of one ramdisk", async () => {
+Deno.test("a new kernel needs room beside the current one, and other packages need room for one ramdisk", async () => {
   const installed = [{ name: "linux-image-6.1.0-30-amd64", to: "6.1.124-1" }];
   const simulate = (bootFree: number, plan: Partial<UpgradePlan>) =>
     device({ bootFree, plan }).run({ kind: "SimulateUpgrade" });
@@ -73,7 +73,7 @@ Deno.test("a kernel that comes needs room where the present one is; other packag
   assertEquals(reasonOf(await simulate(80, { installed })), "UpgradeSimulated");
 });
 
-Deno.test("RemoveOldKernels ends, whatever became of them", async () => {
+Deno.test("RemoveOldKernels finishes, whether or not the removal succeeds", async () => {
   const { removals, run } = device({});
   assertEquals(await run({ kind: "RemoveOldKernels", attemptId: ATTEMPT }), { kind: "OldKernelsRemoved" });
   assertEquals(removals, [ATTEMPT]);

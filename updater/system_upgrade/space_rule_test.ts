@@ -24,7 +24,7 @@ function around(neededBytes: number, fits: (freeBytes: number) => boolean): bool
 
 const AT_LIMIT = [false, true, true];
 
-Deno.test("spaceProblem() at its limits, on a disk of one file system", () => {
+Deno.test("spaceProblem() applies its limits on a disk with one file system", () => {
   const whole = (freeBytes: number) =>
     (["/", "/usr", "/var", "/var/cache/apt/archives", "/boot"] as const).map((path) => one(path, freeBytes));
   const needed = rootBytes + varBytes;
@@ -34,7 +34,7 @@ Deno.test("spaceProblem() at its limits, on a disk of one file system", () => {
   assertEquals(around(needed + 540, (bytes) => spaceProblem(whole(bytes), load) === undefined), AT_LIMIT);
 });
 
-Deno.test("spaceProblem() asks every file system for its own part", () => {
+Deno.test("spaceProblem() checks each file system for its own share", () => {
   const spaces = (varFree: number, bootFree: number) => [
     one("/", PLENTY, 1),
     one("/var", varFree, 2),
@@ -50,7 +50,7 @@ Deno.test("spaceProblem() asks every file system for its own part", () => {
 /** As large as Debian makes them where a graphics card needs its firmware early. */
 const PRESENT = { kernelBytes: 8 * MIB, initrdBytes: 84 * MIB };
 
-Deno.test("spaceProblem() asks a boot partition for what the present kernel takes, for each that comes and one ramdisk more", () => {
+Deno.test("spaceProblem() requires boot space for each new kernel plus one ramdisk", () => {
   const fits = (kernels: number) => (freeBytes: number) =>
     spaceProblem([one("/", PLENTY), { ...one("/boot", freeBytes, 2), boot: PRESENT }], { ...NOTHING, kernels }) ===
       undefined;
@@ -61,7 +61,7 @@ Deno.test("spaceProblem() asks a boot partition for what the present kernel take
   assertEquals(spaceProblem([one("/", PLENTY), bare]), undefined);
 });
 
-Deno.test("spaceProblem() adds kernels to the room of a root that holds them, and asks a Raspberry Pi's boot partition as well", () => {
+Deno.test("spaceProblem() counts kernels against a root that holds them, and a Raspberry Pi's boot partition", () => {
   const load = { ...NOTHING, kernels: 1 };
   const needed = (84 + 8 + 84) * MIB * (100 + BOOT_FILES_GROWTH_PERCENT) / 100;
   const spaces = (rootFree: number, firmwareFree: number): Space[] => [
@@ -76,7 +76,7 @@ Deno.test("spaceProblem() adds kernels to the room of a root that holds them, an
   assertStringIncludes(spaceProblem(spaces(PLENTY, needed - 1), load) ?? "", "/boot/firmware: ");
 });
 
-Deno.test("bootFilesOf() takes the largest file of each kind, by the names of Debian and of a Raspberry Pi", () => {
+Deno.test("bootFilesOf() picks the largest file of each kind, by Debian and Raspberry Pi names", () => {
   const files = (sizes: Readonly<Record<string, number>>) =>
     bootFilesOf(Object.entries(sizes).map(([name, sizeBytes]) => ({ name, sizeBytes })));
   assertEquals(

@@ -11,7 +11,7 @@ import {
 
 const NOTHING: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };
 
-Deno.test("isProtected() knows what a device lives by", () => {
+Deno.test("isProtected() recognizes the packages that a device depends on", () => {
   for (const name of ["udev", "systemd", "netplan.io", "linux-image-6.1.0-28-amd64", "openssh-server", "apt"]) {
     assertEquals(isProtected(name), true, name);
   }
@@ -36,7 +36,7 @@ Deno.test("isProtected() knows what a device lives by", () => {
   }
 });
 
-Deno.test("protectedRemovals() names what is removed and stays away", () => {
+Deno.test("protectedRemovals() names the protected packages that are removed and not reinstalled", () => {
   const removed = ["udev", "vim", "udev", "podman"].map((name) => ({ name }));
   assertEquals(protectedRemovals({ ...NOTHING, removed }), ["udev", "podman"]);
   assertEquals(protectedRemovals({ ...NOTHING, removed, installed: [{ name: "podman", to: "2" }] }), ["udev"]);
@@ -82,7 +82,7 @@ function removable(running: string, listing: string, names: readonly string[]): 
   return removableKernels(parseKernels(`${running}\n${listing}`), names);
 }
 
-Deno.test("removableKernels() takes what apt calls unused, of kernels alone", () => {
+Deno.test("removableKernels() selects only kernels that apt reports as unused", () => {
   assertEquals(removable("6.1.0-30-amd64", DEBIAN, unused(UNUSED)), [
     "linux-headers-6.1.0-25-amd64",
     "linux-headers-6.1.0-25-common",
@@ -105,7 +105,7 @@ Deno.test("removableKernels() keeps the running kernel and the newest one with t
   assertEquals(images("6.12.9-host").length, 3);
 });
 
-Deno.test("removableKernels() takes both kernels of a Raspberry Pi for one, also where they are foreign", () => {
+Deno.test("removableKernels() treats a Raspberry Pi's two kernels as one, even if they are foreign", () => {
   // Kernels of 64 bits below programs of 32.
   const listing = ["6.6.31+rpt", "6.6.51+rpt", "6.12.25+rpt"].flatMap((release) =>
     ["rpi-v8", "rpi-2712"].map((board) => `ii linux-image-${release}-${board}:arm64 1:${release.slice(0, -4)}-1+rpt1`)
@@ -124,7 +124,7 @@ Deno.test("removableKernels() keeps the newest kernel of another Pi model, even 
   assertEquals(removable("6.12.25+rpt-rpi-2712", listing, names), [names[0], names[2]]);
 });
 
-Deno.test("removableKernels() finishes a removal that was cut short, which apt no longer calls unused", () => {
+Deno.test("removableKernels() finishes an interrupted removal, which apt no longer calls unused", () => {
   const cut = DEBIAN.replace("ii linux-image-6.1.0-25", "rH linux-image-6.1.0-25")
     .replace("ii linux-image-6.1.0-26", "pF linux-image-6.1.0-26").replace(
       "ii linux-image-6.1.0-28",
@@ -133,7 +133,7 @@ Deno.test("removableKernels() finishes a removal that was cut short, which apt n
   assertEquals(removable("6.1.0-30-amd64", cut, []), ["linux-image-6.1.0-25-amd64", "linux-image-6.1.0-26-amd64"]);
 });
 
-Deno.test("parseKernels() knows packages of one release by their names", () => {
+Deno.test("parseKernels() groups a kernel release's packages by name", () => {
   const names = [
     "linux-image-6.1.0-28-amd64",
     "linux-image-unsigned-6.8.0-40-generic",

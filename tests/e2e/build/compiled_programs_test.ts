@@ -45,7 +45,7 @@ async function build(outDir: string, version: string, ...args: string[]): Promis
 }
 
 Deno.test({
-  name: `a compiled agent of either architecture is below the limit and says what it is${skipped}`,
+  name: `a compiled agent of either architecture is below the limit and identifies itself${skipped}`,
   ignore,
   fn: async () => {
     const directory = await Deno.makeTempDir();

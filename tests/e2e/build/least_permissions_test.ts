@@ -142,7 +142,7 @@ async function getsToken(fixture: ProcessDevice): Promise<string | null> {
   return agent.output.includes("got an access token") ? null : agent.output;
 }
 
-Deno.test("fleet-agent has the least permissions: without any one it is not ready, or does not report", () =>
+Deno.test("fleet-agent needs each of its permissions to become ready and report", () =>
   ProcessDevice.use(async (fixture) => {
     await using tls = await startTlsNatsServer();
     await using remote = await proxiedIssuer(fixture.root);
@@ -184,7 +184,7 @@ users: [{name: a, user: {exec: {apiVersion: client.authentication.k8s.io/v1, com
   return `${home}/.kube/config`;
 }
 
-Deno.test("fleet-operator has the least permissions: without any one it reads no fleet or saves no keys", async () => {
+Deno.test("fleet-operator needs each of its permissions to read the fleet and save keys", async () => {
   await using tls = await startTlsNatsServer({ jetStream: true });
   // An operator stands by on a server that an operator with another store has claimed.
   await using stack = new AsyncDisposableStack();
@@ -230,7 +230,7 @@ Deno.test("fleet-operator has the least permissions: without any one it reads no
   assert(remote.proxy.asked.length > 0);
 });
 
-Deno.test("fleetctl has the least permissions: without any one it does not get, apply, help or fetch", async () => {
+Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch", async () => {
   const world = await FleetctlOnNats.open();
   await using tls = await startTlsNatsServer();
   const authority = await createTestAuthority();
@@ -275,7 +275,7 @@ Deno.test("fleetctl has the least permissions: without any one it does not get, 
   }
 });
 
-Deno.test("the updater needs every permission: the runtime opens /proc to no program that lacks one", async () => {
+Deno.test("the updater needs all permissions, since the runtime requires them for /proc", async () => {
   assertEquals(PROGRAMS["fleet-updater"].permissions, ["--allow-all"]);
   const module = new URL("../../../updater/services/processes.ts", import.meta.url);
   const code = `import { processInfo } from "${module}"; if (processInfo(Deno.pid) === null) Deno.exit(1);`;

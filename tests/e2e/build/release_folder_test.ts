@@ -11,7 +11,7 @@ async function build(outDir: string, args: string[], env: Record<string, string>
   return await tryProgram(Deno.execPath(), ["run", "--quiet", "--allow-all", MAIN, "--out", outDir, ...args], { env });
 }
 
-Deno.test("a release folder holds what its manifest and its sums say, and the same bytes every time", () =>
+Deno.test("a release folder matches its manifest and checksums, and is reproducible", () =>
   inTempDir(async (dir) => {
     const sums: string[] = [];
     for (const name of ["one", "two"]) {
@@ -52,7 +52,7 @@ Deno.test("a release folder holds what its manifest and its sums say, and the sa
     }
   }));
 
-Deno.test("a build that fails leaves the release as it was", () =>
+Deno.test("a failed build leaves the release unchanged", () =>
   inTempDir(async (dir) => {
     const release = join(dir, "release");
     assertEquals((await build(release, ["fleetctl", "--format=script"])).code, 0);
@@ -67,7 +67,7 @@ Deno.test("a build that fails leaves the release as it was", () =>
     assertEquals([...Deno.readDirSync(dir)].map(({ name }) => name).sort(), ["prelude.js", "release"]);
   }));
 
-Deno.test("a deno for the script form is put into the release by the architecture of its header", () =>
+Deno.test("a deno for the script form is added under the architecture in its header", () =>
   inTempDir(async (dir) => {
     const release = join(dir, "release");
     const { code, err } = await build(release, ["fleetctl", "--format=script", "--runtime", Deno.execPath()]);
@@ -81,7 +81,7 @@ Deno.test("a deno for the script form is put into the release by the architectur
     assertStringIncludes((await build(release, ["--format=script", "--runtime", MAIN])).err, "not a program for");
   }));
 
-Deno.test("a wrong command line ends with 64 and says why", async () => {
+Deno.test("an invalid command line exits with 64 and says why", async () => {
   const { code, err } = await build("/nonexistent", ["--format=tar"]);
   assertEquals(code, 64);
   assertMatch(err, /^build: --format: "tar" is not one of compiled, script\nusage: /);

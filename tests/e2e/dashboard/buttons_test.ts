@@ -42,7 +42,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await page.locator("[data-poll-ms]").waitFor();
   }
 
-  await t.step("needs its key, which then leaves the address", async () => {
+  await t.step("requires its key, and then removes it from the address", async () => {
     for (const path of ["/", "/?key=wrong"]) assertEquals((await open(path))?.status(), 401);
     await page.goto(dashboard.url);
     assertEquals([page.url(), await page.evaluate("document.cookie")], [`${origin}/`, ""]);
@@ -61,7 +61,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "figcaption", "1 of 2");
   });
 
-  await t.step("changes nothing without a yes from its own page", async () => {
+  await t.step("changes nothing without confirmation from its own page", async () => {
     await ask("Pause");
     const form = { confirmed: await page.locator("[name=confirmed]").inputValue() };
     await page.request.get(page.url(), { params: form });
@@ -154,7 +154,7 @@ browserTest("one's own dashboard", async (page, t) => {
     await sees(page, "#ended-runs", "once");
   });
 
-  await t.step("says when the operator is away, and still confirms and deletes", async () => {
+  await t.step("says when the operator is down, and still confirms and deletes", async () => {
     await world.deployment("web");
     await world.until("FleetDeployment", "web", ({ status }) => status !== undefined);
     await stopOperator();
@@ -183,7 +183,7 @@ browserTest("one's own dashboard", async (page, t) => {
     assertEquals([...unpressed], []);
   });
 
-  await t.step("reports a missing right as fleetctl does", async () => {
+  await t.step("reports a missing permission as fleetctl does", async () => {
     await using viewer = await personalDashboard(plane, "dashboard");
     await page.goto(viewer.url);
     await page.goto(new URL("/actions/delete-device/till", viewer.url).href);

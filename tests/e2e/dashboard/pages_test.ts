@@ -118,7 +118,7 @@ browserTest("a team's dashboard", async (page, t) => {
     await sees(page, "#devices", "till-00325");
   });
 
-  await t.step("says that it is old while NATS is frozen, and when the dashboard is gone", async () => {
+  await t.step("says that it is stale while NATS is frozen, and when the dashboard is gone", async () => {
     await open("/");
     await plane.server.pause();
     await sees(page, "#outage", "lost contact with the fleet at").finally(() => plane.server.resume());
@@ -129,7 +129,7 @@ browserTest("a team's dashboard", async (page, t) => {
     assert(await page.getByText("Live at").isHidden());
   });
 
-  await t.step("leaves loopback only behind a proxy", async () => {
+  await t.step("listens beyond loopback only behind a proxy", async () => {
     const file = `${plane.dir}/exposed.json`;
     await Deno.writeTextFile(file, JSON.stringify({ nats: { servers: [plane.url] }, host: "0.0.0.0" }));
     await assertRejects(() => loadDashboardConfig(file), Error, "unless behindProxy is true");

@@ -14,7 +14,7 @@ async function assertPictured(output: string): Promise<void> {
   }
 }
 
-Deno.test("the demo tells its story to a good end, and leaves nothing behind", async () => {
+Deno.test("the demo runs to completion and leaves nothing behind", async () => {
   await using demo = await DemoProcess.start(["--plain"]);
   assertEquals(await demo.end(), 0, demo.output);
   assertTold(demo.output);

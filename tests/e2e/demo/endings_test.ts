@@ -23,7 +23,7 @@ for (
   });
 }
 
-Deno.test("a step that does not end as it must is told with both sides, ends the demo with 1, and keeps the logs", async () => {
+Deno.test("a failed step shows expected and actual results, exits with 1, and keeps the logs", async () => {
   await using demo = await DemoProcess.start([]);
   const [, directory = ""] = await demo.printed(/FLEETCTL_CONFIG=(.*)\/fleetctl\.json/);
   await Deno.writeTextFile(`${directory}/broken`, BROKEN_PROGRAM, { mode: 0o755 });
@@ -36,7 +36,7 @@ Deno.test("a step that does not end as it must is told with both sides, ends the
   assertEquals(await demo.processes(), 0);
 });
 
-Deno.test("a program that ends by itself ends the demo at once, and its log is shown", async () => {
+Deno.test("a program that exits unexpectedly stops the demo at once, and its log is shown", async () => {
   await using demo = await DemoProcess.start([]);
   // Agents can be ready before the operator has logged anything. Only the operator marks them online.
   await demo.printed(/ Online /);
@@ -57,7 +57,7 @@ Deno.test("a demo that cannot start says why", async () => {
   assertMatch(demo.output, /^demo: .*\/nowhere\/nats-server/m);
 });
 
-Deno.test("help and a wrong command line need no fleet", async () => {
+Deno.test("help and usage errors need no fleet", async () => {
   for (const [args, code, text] of [[["--help"], 0, "usage: ./dev demo"], [["--kep"], 64, "--help"]] as const) {
     await using demo = await DemoProcess.start(args);
     assertEquals(await demo.end(), code);

@@ -5,7 +5,7 @@ import { DemoProcess } from "./demo_process.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 
-Deno.test("--auth --keep leaves a secured fleet that can be driven as it says, until Ctrl-C", async () => {
+Deno.test("--auth --keep leaves a secured fleet whose printed commands work, until Ctrl-C", async () => {
   // A run is too costly to have one more for the other store.
   const store = missingApiServer() === null ? ["--kubernetes"] : [];
   await using demo = await DemoProcess.start(["--auth", "--keep", ...store]);

@@ -24,7 +24,7 @@ async function prefersApplets(): Promise<boolean> {
 }
 
 for (const shell of await shells()) {
-  Deno.test(`install.sh sets a device up, starts it, and waits for READY (${shell})`, () =>
+  Deno.test(`install.sh sets up a device, starts it, and waits for READY (${shell})`, () =>
     InstallSandbox.use(async (world) => {
       const release = await world.release("1.0.0");
       const before = await world.tree(release);
@@ -60,7 +60,7 @@ for (const shell of await shells()) {
     }));
 }
 
-Deno.test("install.sh writes configurations that agent and updater read", () =>
+Deno.test("install.sh writes configurations that the agent and the updater accept", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     for (const name of ["token", "creds", "ca", "artifacts"]) await world.write(world.path(name), name);
@@ -109,7 +109,7 @@ Deno.test("install.sh writes configurations that agent and updater read", () =>
     assertStringIncludes(previous, "nats-token");
   }));
 
-Deno.test("install.sh takes whole configurations", () =>
+Deno.test("install.sh accepts complete configuration files", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.write(world.path("agent"), '{"the":"agent"}');
@@ -121,7 +121,7 @@ Deno.test("install.sh takes whole configurations", () =>
     assertEquals(tree["/etc/harmony-fleet/updater.json"], '640 {"the":"updater"}');
   }));
 
-Deno.test("install.sh changes nothing when everything is as it should be, with options and without", () =>
+Deno.test("install.sh changes nothing on an up-to-date device, with or without options", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();
@@ -184,7 +184,7 @@ Deno.test("install.sh --no-start starts nothing, and the next run does", () =>
     assertStringIncludes(out, "+ fleet-agent 1.0.0 is READY\n");
   }));
 
-Deno.test("install.sh --root prepares an image: nothing is run, the first boot makes user and owners", () =>
+Deno.test("install.sh --root runs nothing, and leaves user and ownership to the image's first boot", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0", ["aarch64", "script"]);
     const args = [...firstInstall(world, release), "--root", world.root, "--arch", "aarch64", "--form", "compiled"];
@@ -226,7 +226,7 @@ Deno.test("install.sh prepares an aarch64 image for pages of any size, unless it
     assertStringIncludes((await prepare(...aarch64)).out, "Using the script build for aarch64\n");
   }));
 
-Deno.test("install.sh gives the agent's user rootless Podman where Podman is", () =>
+Deno.test("install.sh sets up rootless Podman for the agent's user if Podman is installed", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();
@@ -272,7 +272,7 @@ Deno.test("install.sh --root gives an image subordinate IDs, and leaves lingerin
     assert(atBoot in await world.tree());
   }));
 
-Deno.test("install.sh asks no Podman for a unit that it does not have", () =>
+Deno.test("install.sh does not enable a Podman unit that does not exist", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman({ restarts: false });
@@ -282,7 +282,7 @@ Deno.test("install.sh asks no Podman for a unit that it does not have", () =>
     assertStringIncludes((await world.live(["--from", release])).out, "Nothing to change\n");
   }));
 
-Deno.test("install.sh enables linger by hand where logind refuses to", () =>
+Deno.test("install.sh enables lingering itself when logind refuses", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     await world.addPodman();

@@ -79,7 +79,7 @@ function killEverywhere({ args, begin, always = () => Promise.resolve() }: Kille
   });
 }
 
-Deno.test("a first install that was killed before any of its changes is finished by the next run", () =>
+Deno.test("the next run finishes a first install that was killed at any step", () =>
   killEverywhere({
     begin: async (world) => {
       await world.release("1.0.0");
@@ -88,7 +88,7 @@ Deno.test("a first install that was killed before any of its changes is finished
     args: (world) => firstInstall(world, world.path("release-1.0.0")),
   }));
 
-Deno.test("an upgrade by install.sh that was killed leaves both programs running, and is finished by the next run", () =>
+Deno.test("a killed install.sh upgrade leaves both programs running, and the next run finishes it", () =>
   killEverywhere({
     begin: async (world) => {
       assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
@@ -106,7 +106,7 @@ Deno.test("an upgrade by install.sh that was killed leaves both programs running
     },
   }));
 
-Deno.test("an uninstall that was killed is finished by the next run", () =>
+Deno.test("the next run finishes an uninstall that was killed", () =>
   killEverywhere({
     begin: async (world) => {
       assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
@@ -114,7 +114,7 @@ Deno.test("an uninstall that was killed is finished by the next run", () =>
     args: () => ["--uninstall", "--purge"],
   }));
 
-Deno.test("what was changed and not yet restarted is restarted by the next run", () =>
+Deno.test("the next run restarts a service that was changed but not yet restarted", () =>
   InstallSandbox.use(async (world) => {
     assertEquals((await world.live(firstInstall(world, await world.release("1.0.0")))).code, 0);
     const release = await world.release("2.0.0");

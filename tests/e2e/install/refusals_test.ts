@@ -51,7 +51,7 @@ Deno.test("install.sh accepts every systemd from 245, and uninstalls under any",
     assertEquals((await world.live(["--uninstall"], { env: { FAKE_SYSTEMD: "237" } })).code, 0);
   }));
 
-Deno.test("install.sh refuses a release that is not what its sums say, or not what it calls itself", () =>
+Deno.test("install.sh rejects a release that does not match its checksums or its stated identity", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = firstInstall(world, release);
@@ -77,7 +77,7 @@ Deno.test("install.sh refuses a release that is not what its sums say, or not wh
     await assertRefused(world, args, /"\.\.\/\.\.\/etc" is not a valid version/);
   }));
 
-Deno.test("install.sh names what is wrong with its command line, and ends with 64", () =>
+Deno.test("install.sh explains an invalid command line, and exits with 64", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const wrong = (args: string[], message: RegExp) =>
@@ -119,7 +119,7 @@ Deno.test("install.sh names what is wrong with its command line, and ends with 6
     assertStringIncludes(out, "usage: install.sh");
   }));
 
-Deno.test("install.sh takes a device id of 63 characters", () =>
+Deno.test("install.sh accepts a device ID of 63 characters", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     for (const id of ["a", "a".repeat(62), "a".repeat(63)]) {

@@ -22,7 +22,7 @@ async function passwords(world: InstallSandbox): Promise<string[]> {
   return files.filter(([name]) => name.includes("password")).map(([, what]) => what.slice("640 ".length).trim());
 }
 
-Deno.test("install.sh returns to the configuration that works when a password, CA, server or name is refused", () =>
+Deno.test("install.sh restores the working configuration when a password, CA, server or name is refused", () =>
   InstallSandbox.use(async (world) => {
     await world.write(world.path("ca"), "right");
     await world.write(world.path("other"), "wrong");
@@ -46,7 +46,7 @@ Deno.test("install.sh returns to the configuration that works when a password, C
     }
   }));
 
-Deno.test("install.sh keeps the last working password through runs that cannot prove a new one", () =>
+Deno.test("install.sh keeps the last working password through runs that cannot verify a new one", () =>
   InstallSandbox.use(async (world) => {
     await installed(world);
     assertEquals((await setPassword(world, "wrong-1", "--no-start")).code, 0);
@@ -61,7 +61,7 @@ Deno.test("install.sh keeps the last working password through runs that cannot p
     assertEquals(await passwords(world), ["secret"]);
   }));
 
-Deno.test("install.sh returns to a password that the agent proved after an earlier run had ended", () =>
+Deno.test("install.sh restores a password that the agent verified after an earlier run had ended", () =>
   InstallSandbox.use(async (world) => {
     await installed(world);
     assertEquals((await setPassword(world, "second", "--no-start")).code, 0);

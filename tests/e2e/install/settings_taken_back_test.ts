@@ -5,7 +5,7 @@ import { actions, AGENT_LINK, installed, LIBRARY, link, UPDATER_LINK } from "./i
 const CONFIG = "/etc/harmony-fleet";
 const SELF_TEST = '{"name":"nats","result":"failed","reason":"wrong password"}';
 
-Deno.test("install.sh takes a configuration back with which the agent to switch to fails its self-test", () =>
+Deno.test("install.sh reverts a configuration with which the new agent fails its self-test", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const before = await world.tree(world.device(CONFIG));
@@ -24,7 +24,7 @@ Deno.test("install.sh takes a configuration back with which the agent to switch 
     assertEquals(await actions(world), Array(3).fill("systemctl restart fleet-updater.service"));
   }));
 
-Deno.test("install.sh takes a configuration back with which the updater does not start", () =>
+Deno.test("install.sh reverts a configuration with which the updater does not start", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const before = await world.tree(world.device(CONFIG));
@@ -44,7 +44,7 @@ Deno.test("install.sh takes a configuration back with which the updater does not
     assertEquals(await world.unitState("fleet-updater"), "active");
   }));
 
-Deno.test("install.sh keeps no former secret beside the one that works", () =>
+Deno.test("install.sh keeps no old secret beside the working one", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await Deno.writeTextFile(world.path("password"), "another secret");
@@ -54,7 +54,7 @@ Deno.test("install.sh keeps no former secret beside the one that works", () =>
     assertEquals(names.filter((name) => name.includes("password")), ["/nats-password"]);
   }));
 
-Deno.test("install.sh switches the agent of a device whose updater cannot answer and has no upgrade under way", () =>
+Deno.test("install.sh switches the agent if the updater is unresponsive and no upgrade is under way", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "1");
@@ -85,7 +85,7 @@ Deno.test("install.sh leaves the agent to an upgrade that began during the self-
     assertEquals(await actions(world), ["systemctl restart fleet-updater.service"]);
   }));
 
-Deno.test("install.sh undoes no upgrade that began during the self-test, whether or not that passes", () =>
+Deno.test("install.sh does not undo an upgrade that began during the self-test, pass or fail", () =>
   InstallSandbox.use(async (world) => {
     const deno = (release: string, name: string) =>
       world.write(`${release}/runtime/x86_64/deno`, `#!/bin/sh\n# ${name}\necho deno 2.9.9\n`, 0o755);
@@ -103,7 +103,7 @@ Deno.test("install.sh undoes no upgrade that began during the self-test, whether
     assertEquals(await actions(world), ["systemctl restart fleet-updater.service"]);
   }));
 
-Deno.test("install.sh sets a device up that has no sub-ids for containers, and says so", () =>
+Deno.test("install.sh sets up a device without subordinate IDs for containers, and says so", () =>
   InstallSandbox.use(async (world) => {
     await world.addPodman();
     await world.tell("fail-usermod", "");

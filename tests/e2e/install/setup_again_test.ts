@@ -23,7 +23,7 @@ Deno.test("install.sh --switch-agent selects the release's agent", () =>
     assert((await actions(world)).includes("systemctl restart --no-block fleet-agent.service"));
   }));
 
-Deno.test("install.sh selects an agent where the link leads nowhere", () =>
+Deno.test("install.sh selects an agent when the link is dangling", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await Deno.remove(world.device(`${LIBRARY}/fleet-agent-v1.0.0`));
@@ -31,7 +31,7 @@ Deno.test("install.sh selects an agent where the link leads nowhere", () =>
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.1.0`);
   }));
 
-Deno.test("install.sh restarts the agent when its configuration has changed, and only it", () =>
+Deno.test("install.sh restarts only the agent when its configuration has changed", () =>
   InstallSandbox.use(async (world) => {
     await installed(world);
     await Deno.writeTextFile(world.path("password"), "another secret");
@@ -56,7 +56,7 @@ Deno.test("install.sh refuses while an upgrade is under way, and changes nothing
     assertEquals(await actions(world), []);
   }));
 
-Deno.test("install.sh asks again before it replaces anything: an upgrade may have begun meanwhile", () =>
+Deno.test("install.sh checks again for an upgrade before it replaces anything", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const refused = async (...args: string[]) => {
@@ -76,7 +76,7 @@ Deno.test("install.sh asks again before it replaces anything: an upgrade may hav
     assertEquals(await actions(world), ["systemctl restart fleet-updater.service"]);
   }));
 
-Deno.test("install.sh leaves the agent to an upgrade that the restart of the updater has interrupted", () =>
+Deno.test("install.sh leaves the agent to an upgrade that the updater's restart interrupted", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("on-stop-fleet-updater.service", `echo 4 >"$FAKE_STATE/idle-code"\n`);
@@ -90,7 +90,7 @@ Deno.test("install.sh leaves the agent to an upgrade that the restart of the upd
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.1.0`);
   }));
 
-Deno.test("install.sh goes no further when nobody can tell whether an upgrade is under way", () =>
+Deno.test("install.sh stops when it cannot tell whether an upgrade is under way", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "75");
@@ -104,7 +104,7 @@ Deno.test("install.sh goes no further when nobody can tell whether an upgrade is
     assertEquals(await world.tree(), before);
   }));
 
-Deno.test("install.sh replaces the updater of a quarantined device, and touches nothing of its agent", () =>
+Deno.test("install.sh replaces the updater of a quarantined device, and leaves its agent alone", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const [code, word] of [["3", "quarantined"], ["78", "corrupt"]] as const) {
@@ -118,7 +118,7 @@ Deno.test("install.sh replaces the updater of a quarantined device, and touches 
     }
   }));
 
-Deno.test("install.sh starts an updater that has ended during an upgrade, and replaces it only when it does not start", () =>
+Deno.test("install.sh restarts an updater that died mid-upgrade, and replaces it only if that fails", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("idle-code", "4");
@@ -141,7 +141,7 @@ Deno.test("install.sh starts an updater that has ended during an upgrade, and re
     assertEquals(await world.unitState("fleet-updater"), "active");
   }));
 
-Deno.test("install.sh does not switch an agent back that the end of an upgrade has selected meanwhile", () =>
+Deno.test("install.sh does not revert an agent that a finishing upgrade has selected meanwhile", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const candidate = `${LIBRARY}/fleet-agent-v1.2.0`;
@@ -166,7 +166,7 @@ Deno.test("install.sh does not switch an agent back that the end of an upgrade h
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.0.0`);
   }));
 
-Deno.test("install.sh says why the agent is not READY, and whether it goes on trying", () =>
+Deno.test("install.sh says why the agent is not READY, and whether it keeps trying", () =>
   InstallSandbox.use(async (world) => {
     const args = firstInstall(world, await world.release("1.0.0"));
     await world.tell("exits-fleet-agent.service.status", "step=nats: connecting to nats.example");
@@ -210,7 +210,7 @@ Deno.test("install.sh --uninstall keeps configuration and data, --purge does not
     assert((await world.orders()).includes("userdel fleet-agent"));
   }));
 
-Deno.test("install.sh installs the script form with the deno that it is given", () =>
+Deno.test("install.sh installs the script form with the given deno", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = [...firstInstall(world, release), "--deno", Deno.execPath()];

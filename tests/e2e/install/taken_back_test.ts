@@ -24,7 +24,7 @@ async function addDeno(world: InstallSandbox, release: string, name: string, ref
 
 const deno = (world: InstallSandbox) => Deno.readTextFile(world.device(`${LIBRARY}/deno`));
 
-Deno.test("install.sh takes the previous updater back when the new one does not start, and blames no journal", () =>
+Deno.test("install.sh restores the previous updater if the new one does not start, and blames no journal", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("fail-fleet-updater-v1.1.0", "");
@@ -42,7 +42,7 @@ Deno.test("install.sh takes the previous updater back when the new one does not 
     await assertRuns(world, "1.0.0", "1.1.0");
   }));
 
-Deno.test("install.sh switches back from an agent that does not get READY, whatever it waits for", () =>
+Deno.test("install.sh reverts an agent that does not become READY, whatever it waits for", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const exitCode of ["1", "75"]) {
@@ -55,7 +55,7 @@ Deno.test("install.sh switches back from an agent that does not get READY, whate
     }
   }));
 
-Deno.test("install.sh does not touch the agent for one that fails its self-test", () =>
+Deno.test("install.sh keeps the running agent when the new one fails its self-test", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("self-test", '{"name":"nats","result":"failed","reason":"no answer"}');
@@ -68,7 +68,7 @@ Deno.test("install.sh does not touch the agent for one that fails its self-test"
     assertStringIncludes(tried ?? "", "--uid=fleet-agent");
   }));
 
-Deno.test("install.sh that is told to end brings back what ran before", () =>
+Deno.test("install.sh restores the previous version when it is interrupted", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     for (const [signal, code] of [["INT", 130], ["TERM", 143]] as const) {
@@ -84,7 +84,7 @@ Deno.test("install.sh that is told to end brings back what ran before", () =>
     }
   }));
 
-Deno.test("install.sh goes on when its terminal has gone away, or whoever read what it says", () =>
+Deno.test("install.sh continues when its terminal or output pipe is closed", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     await world.tell("on-stop-fleet-updater.service", "kill -HUP 0\n");
@@ -98,7 +98,7 @@ Deno.test("install.sh goes on when its terminal has gone away, or whoever read w
     await assertRuns(world, "1.0.0", "1.0.0");
   }));
 
-Deno.test("install.sh replaces no deno on which the agent that stays does not run", () =>
+Deno.test("install.sh keeps the old deno if the remaining agent does not run on the new one", () =>
   InstallSandbox.use(async (world) => {
     await addDeno(world, await world.release("1.0.0"), "old");
     const release = await installed(world, "--form=script");
@@ -113,7 +113,7 @@ Deno.test("install.sh replaces no deno on which the agent that stays does not ru
     await assertRuns(world, "1.0.0", "1.1.0");
   }));
 
-Deno.test("install.sh takes the previous deno back when the agent does not get READY on the new one", () =>
+Deno.test("install.sh restores the previous deno if the agent does not become READY on the new one", () =>
   InstallSandbox.use(async (world) => {
     await addDeno(world, await world.release("1.0.0"), "old");
     const release = await installed(world, "--form=script");
@@ -148,7 +148,7 @@ Deno.test("install.sh enables the agent of a device that waits for repair", () =
     }
   }));
 
-Deno.test("install.sh --uninstall that cannot go on starts again what it has stopped", () =>
+Deno.test("install.sh --uninstall restarts the services that it stopped if it cannot continue", () =>
   InstallSandbox.use(async (world) => {
     await installed(world);
     const before = await world.tree();

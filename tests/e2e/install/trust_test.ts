@@ -9,7 +9,7 @@ async function runs(world: InstallSandbox): Promise<ReadonlySet<string>> {
   return new Set((await Deno.readTextFile(world.path("state", "runs"))).trim().split("\n"));
 }
 
-Deno.test("install.sh runs no agent as root: neither its own, nor one that the device was told to install", () =>
+Deno.test("install.sh never runs an agent as root, whether its own or one from an upgrade", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world, "--form=script", "--deno", Deno.execPath());
     await world.live(["--from", release, "--form=script", "--deno", Deno.execPath()]);
@@ -18,7 +18,7 @@ Deno.test("install.sh runs no agent as root: neither its own, nor one that the d
     assertEquals(await runs(world), new Set(["fleet-updater by root", "fleet-agent by fleet-agent"]));
   }));
 
-Deno.test("install.sh runs no agent for an image, which has nobody to run it", () =>
+Deno.test("install.sh runs no agent for an image, which has no user to run it", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const args = [...firstInstall(world, release), "--root", world.root];
@@ -26,7 +26,7 @@ Deno.test("install.sh runs no agent for an image, which has nobody to run it", (
     assertEquals(await runs(world), new Set(["fleet-updater by root"]));
   }));
 
-Deno.test("install.sh shows nothing of an agent's that root's terminal would obey", () =>
+Deno.test("install.sh keeps an agent's control sequences from root's terminal", () =>
   InstallSandbox.use(async (world) => {
     const release = await installed(world);
     const order = "\x1b]0;owned\x07\x9b2J\u009b2J";
@@ -50,7 +50,7 @@ Deno.test("install.sh shows nothing of an agent's that root's terminal would obe
   }));
 
 for (const shell of ["dash", "bash"]) {
-  Deno.test(`install.sh takes no release from the current folder when it comes through a pipe (${shell})`, () =>
+  Deno.test(`install.sh ignores a release in the current folder when it is piped (${shell})`, () =>
     InstallSandbox.use(async (world) => {
       const release = await world.release("1.0.0");
       const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
@@ -71,7 +71,7 @@ for (const shell of ["dash", "bash"]) {
     }));
 }
 
-Deno.test("install.sh takes an address in brackets for an address, whatever files there are", () =>
+Deno.test("install.sh treats a bracketed address as an address, not as a glob", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
     const folder = world.path("folder");

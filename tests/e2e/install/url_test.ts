@@ -32,7 +32,7 @@ function served(fn: (served: Served) => Promise<void>): Promise<void> {
   });
 }
 
-Deno.test("install.sh takes a release from an https URL, and fetches nothing that the device has", () =>
+Deno.test("install.sh downloads a release over https, and skips files that the device has", () =>
   served(async ({ host, install, world }) => {
     const { code, err, out } = await install();
     assertEquals([code, err], [0, ""]);
@@ -46,7 +46,7 @@ Deno.test("install.sh takes a release from an https URL, and fetches nothing tha
     assertEquals(await world.tree(), fromFolder);
   }));
 
-Deno.test("install.sh takes only the release whose digest it is told", () =>
+Deno.test("install.sh accepts only the release with the given digest", () =>
   served(async ({ install, release }) => {
     const digest = createHash("sha256").update(await Deno.readFile(join(release, "SHA256SUMS"))).digest("hex");
     const { code, out } = await install("--sums-sha256", digest);
@@ -56,7 +56,7 @@ Deno.test("install.sh takes only the release whose digest it is told", () =>
     assertMatch(other.err, /its SHA256SUMS does not match --sums-sha256\n$/);
   }));
 
-Deno.test("install.sh takes nothing from a host that it does not trust, that lies, redirects or breaks off", () =>
+Deno.test("install.sh rejects a host that is untrusted, serves wrong data, redirects or disconnects", () =>
   served(async ({ host, install, release, world }) => {
     const before = await world.tree();
     const refused = async (message: RegExp, ...args: string[]) => {
@@ -82,7 +82,7 @@ Deno.test("install.sh takes nothing from a host that it does not trust, that lie
     assert(!Object.keys(await world.tree()).some((name) => name.endsWith("/fleet-agent")));
   }));
 
-Deno.test("install.sh can be piped into a shell, and one that was cut off does nothing", () =>
+Deno.test("install.sh can be piped into a shell, and does nothing if it is truncated", () =>
   served(async ({ host, world }) => {
     const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
     const pipe = async (script: string) => {

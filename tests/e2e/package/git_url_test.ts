@@ -14,13 +14,13 @@ import {
 import { Workspace } from "./workspace.ts";
 
 async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("by npm from a Git URL", async (t) => {
+  await t.step("npm installs the package from a Git URL", async (t) => {
     const project = space.folder({ "package.json": '{"type":"module"}' });
     await space.run(project, "npm", "install", `git+file://${space.repository}`, ...NATS_FOR_NPM);
     await useInstalled(t, space, project, join(project, "node_modules", ".bin"));
   });
 
-  await t.step("by deno from a Git URL", async (t) => {
+  await t.step("deno installs the package from a Git URL", async (t) => {
     const project = space.folder({ "deno.json": '{"links":["./clone"]}' });
     await space.run(project, "git", "clone", `file://${space.repository}`, "clone");
     await space.run(join(project, "clone"), DENO, "task", "package");

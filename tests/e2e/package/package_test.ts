@@ -39,7 +39,7 @@ async function unpack(space: Workspace): Promise<string> {
 }
 
 async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("it holds the license notices, and no sources, tests or build tools", async () => {
+  await t.step("the package holds the license notices, and no sources, tests or build tools", async () => {
     const wanted =
       /^package\/(LICENSE|README\.md|package\.json|dist\/package\/(mod|(bin|demo|contracts|lib)\/.+)\.(js|d\.ts))$/;
     const paths = (await space.run(space.root, "tar", "-tzf", space.tarball)).split("\n");
@@ -60,7 +60,7 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
 
   const project = await unpack(space);
   const fleetctl = join(project, "node_modules", config.name, "dist/package/bin/fleetctl.js");
-  await t.step("its types have their fields", async () => {
+  await t.step("the package's types have their fields", async () => {
     await Deno.writeTextFile(join(project, "typed.ts"), TYPED_PROGRAM);
     await space.run(project, DENO, "check", "--all", "typed.ts");
   });
@@ -79,7 +79,7 @@ async function checkTarball(t: Deno.TestContext, space: Workspace): Promise<void
 }
 
 async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<void> {
-  await t.step("by npm from the tarball: in a project, globally and with npx", async (t) => {
+  await t.step("npm installs the tarball in a project, globally and with npx", async (t) => {
     const project = space.folder({ "package.json": '{"type":"module"}' });
     const prefix = space.folder();
     await space.run(project, "npm", "install", "--omit=optional", space.tarball, ...NATS_FOR_NPM);
@@ -92,7 +92,7 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
     );
   });
 
-  await t.step("by deno from the tarball", async (t) => {
+  await t.step("deno installs the package from the tarball", async (t) => {
     const linked = { links: ["./package"], nodeModulesDir: "auto", imports: { [config.name]: `npm:${config.name}` } };
     const project = space.folder({ "deno.json": JSON.stringify(linked) });
     await space.run(project, "tar", "-xzf", space.tarball);
@@ -101,7 +101,7 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
     await useInstalled(t, space, project, bin);
   });
 
-  await t.step("by deno from a registry that has the tarball", async () => {
+  await t.step("deno installs the package from a registry", async () => {
     await using registry = space.serveTarball();
     const usual = await space.run(space.root, "npm", "config", "get", "registry");
     const npmrc = `registry=${usual}\n@nationtech:registry=http://127.0.0.1:${registry.addr.port}/\n`;

@@ -48,7 +48,7 @@ async function bringInto(fleet: Fleet, device: FleetDevice, phase: UpgradePhase)
 }
 
 for (const phase of ["preparing", "stopping", "starting", "rolling-back"] as const) {
-  Deno.test(`NATS away longer than every bound after a kill in ${phase}: no rollback-failed, and it goes on`, async () => {
+  Deno.test(`a NATS outage past every timeout after a kill in ${phase} does not end in rollback-failed`, async () => {
     await using fleet = await Fleet.start({
       deviceIds: ["device-1"],
       agentBounds: AGENT_BOUNDS,

@@ -9,7 +9,7 @@ async function heartbeat(fleet: Fleet, deviceId: string): Promise<string> {
   return entry === null ? "" : new TextDecoder().decode(entry.value);
 }
 
-testReadOnly("a device that starts on a read-only disk has an agent, and says in NATS what is wrong", async () => {
+testReadOnly("a device that starts on a read-only disk runs its agent, and reports the problem in NATS", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   await fleet.ready();

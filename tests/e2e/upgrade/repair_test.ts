@@ -27,7 +27,7 @@ async function quarantine(fleet: Fleet, device: FleetDevice): Promise<void> {
   await device.waitForState("rollback-failed", ({ quarantined }) => quarantined);
 }
 
-Deno.test("rollback-failed refuses every attempt until root selects a binary that starts", async () => {
+Deno.test("a device in rollback-failed refuses every attempt until root selects a working binary", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   await fleet.ready();
@@ -68,7 +68,7 @@ Deno.test("rollback-failed refuses every attempt until root selects a binary tha
   );
 });
 
-Deno.test("the operator does not send back a committed agent that root replaced, until the release is retried", async () => {
+Deno.test("the operator does not reinstall a committed agent that root replaced, until the release is retried", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   const auth = { kind: "password", user: "operator", password: { value: fleet.operatorPassword } } as const;
@@ -137,7 +137,7 @@ function rewritten(
   return encodeJournal({ schema, seq, body: JSON.parse(after) }, JOURNAL_MAX_BYTES);
 }
 
-Deno.test("a corrupt journal keeps the socket closed and says what to do; root's repair leads out of it", async (t) => {
+Deno.test("a corrupt journal keeps the socket closed and says what to do, until root repairs it", async (t) => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   await fleet.ready();
@@ -192,7 +192,7 @@ Deno.test("a corrupt journal keeps the socket closed and says what to do; root's
   }
 });
 
-Deno.test("a missing journal is a device without a transaction", async () => {
+Deno.test("a missing journal means that there is no transaction", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   const device = fleet.device("device-1");
   await fleet.ready();

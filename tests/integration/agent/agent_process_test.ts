@@ -12,7 +12,7 @@ function report(output: string) {
   return decodeBytes(selfTestReport, new TextEncoder().encode(line), 65_536);
 }
 
-Deno.test("agent process: READY by the main process, device info and heartbeats, drained by SIGTERM with 0", () =>
+Deno.test("the agent process sends READY, device info and heartbeats, and exits with 0 on SIGTERM", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     const ready = agent.said.find((said) => said.ready === true);
@@ -30,7 +30,7 @@ Deno.test("agent process: READY by the main process, device info and heartbeats,
     assertFalse(agent.output.includes(DEVICE_PASSWORD));
   }));
 
-Deno.test("agent process: exit 75 after the window when NATS is not there, STATUS names the step", () =>
+Deno.test("the agent process exits with 75 if NATS stays unreachable, and STATUS names the step", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
     await fixture.nats.kill9();
@@ -41,7 +41,7 @@ Deno.test("agent process: exit 75 after the window when NATS is not there, STATU
     assert(agent.statuses.some((status) => /trying for \d+ s more$/.test(status)), agent.statuses.join("\n"));
   }));
 
-Deno.test("agent process: exit 75 after the window when the login is refused", () =>
+Deno.test("the agent process exits with 75 if its login is refused for the whole window", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 700 } });
     await Deno.writeTextFile(`${fixture.root}/etc/harmony-fleet/password`, "wrong\n", { mode: 0o600 });
@@ -53,7 +53,7 @@ Deno.test("agent process: exit 75 after the window when the login is refused", (
     );
   }));
 
-Deno.test("agent process: a second agent by hand ends with one line; the first continues", () =>
+Deno.test("a second agent process exits with one line, and the first continues", () =>
   ProcessDevice.use(async (fixture) => {
     const first = await fixture.startReady();
     const polls = fixture.updater.script.polls;
@@ -65,7 +65,7 @@ Deno.test("agent process: a second agent by hand ends with one line; the first c
     assertEquals(await first.stop(), 0);
   }));
 
-Deno.test("agent process: every error of the configuration is named, exit 78", () =>
+Deno.test("the agent process names every configuration error, and exits with 78", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.configure({ nats: { servers: [], port: 1 }, bounds: { heartbeatIntervalMs: 0 } });
     const agent = fixture.start();
@@ -76,7 +76,7 @@ Deno.test("agent process: every error of the configuration is named, exit 78", (
     assertEquals(readinessStepOf(agent.statuses.at(-1) ?? ""), "config");
   }));
 
-Deno.test("agent process: a secret that everybody can read is refused in one line, exit 75", () =>
+Deno.test("the agent process rejects a world-readable secret in one line, and exits with 75", () =>
   ProcessDevice.use(async (fixture) => {
     const path = `${fixture.root}/etc/harmony-fleet/password`;
     await Deno.chmod(path, 0o644);
@@ -86,7 +86,7 @@ Deno.test("agent process: a secret that everybody can read is refused in one lin
     assertFalse(agent.output.includes(DEVICE_PASSWORD));
   }));
 
-Deno.test("agent process: a secret that is not there yet is waited for by the next start, exit 75", () =>
+Deno.test("the agent process exits with 75 if a secret is missing, so the next start retries", () =>
   ProcessDevice.use(async (fixture) => {
     const path = `${fixture.root}/etc/harmony-fleet/password`;
     await Deno.rename(path, `${path}.late`);
@@ -98,7 +98,7 @@ Deno.test("agent process: a secret that is not there yet is waited for by the ne
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: the drain of a switch publishes stopping, and the successor adds the drain time", () =>
+Deno.test("the agent process publishes stopping for a switch, and its successor adds the drain time", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
@@ -119,7 +119,7 @@ Deno.test("agent process: the drain of a switch publishes stopping, and the succ
     assertEquals([fixture.updater.script.began.length, await successor.stop()], [1, 0]);
   }));
 
-Deno.test("agent process: NATS killed after READY and back: the agent never ends, and publishes what happened", () =>
+Deno.test("the agent process survives a NATS restart after READY, and publishes what happened", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
@@ -144,7 +144,7 @@ Deno.test("agent process: NATS killed after READY and back: the agent never ends
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: a login refused after READY is waited out", () =>
+Deno.test("the agent process waits out a login that is refused after READY", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.nats.restart({ config: brokerConfig("another password") });
@@ -160,7 +160,7 @@ Deno.test("agent process: a login refused after READY is waited out", () =>
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: drained with NATS frozen, below the bound", () =>
+Deno.test("the agent process drains within its timeout while NATS is frozen", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     fixture.updater.script.place(attemptOf(1), "activating");
@@ -174,7 +174,7 @@ Deno.test("agent process: drained with NATS frozen, below the bound", () =>
     assertEquals(drain.attemptId, uuidOf(1));
   }));
 
-Deno.test("agent process: the updater restarts under an agent; requests are asked again and nothing runs twice", () =>
+Deno.test("the agent process repeats its requests when the updater restarts, and nothing runs twice", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.updater.stop();
@@ -193,7 +193,7 @@ Deno.test("agent process: the updater restarts under an agent; requests are aske
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: SIGKILL in the middle of a request; the successor asks nothing twice", () =>
+Deno.test("an agent process that is killed mid-request does not cause a duplicate request", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await fixture.intend(attemptOf(1));
@@ -207,7 +207,7 @@ Deno.test("agent process: SIGKILL in the middle of a request; the successor asks
     assertEquals(await successor.stop(), 0);
   }));
 
-Deno.test("agent process: replayed, replaced and busy intents each run at most once, the newest wins, none is lost", () =>
+Deno.test("the agent process runs replayed, replaced and busy intents at most once, and the newest wins", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     const { script } = fixture.updater;
@@ -231,7 +231,7 @@ Deno.test("agent process: replayed, replaced and busy intents each run at most o
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: desired state emptied, recreated and written again: nothing is removed without its proof", () =>
+Deno.test("the agent process removes nothing without proof when its desired state is emptied or recreated", () =>
   ProcessDevice.use(async (fixture) => {
     const desire = async (generation: number, ...digits: number[]) => {
       for (const deploymentId of digits.map(uuidOf)) {
@@ -266,7 +266,7 @@ Deno.test("agent process: desired state emptied, recreated and written again: no
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: self-test passes beside a live agent, and publishes nothing", () =>
+Deno.test("the agent's self-test passes beside a live agent, and publishes nothing", () =>
   ProcessDevice.use(async (fixture) => {
     const agent = await fixture.startReady();
     await waitUntil("step ready", async () => (await fixture.info())?.step === "ready");
@@ -283,7 +283,7 @@ Deno.test("agent process: self-test passes beside a live agent, and publishes no
     await agent.stop();
   }));
 
-Deno.test("agent process: self-test distinguishes environment failures from its own", () =>
+Deno.test("the agent's self-test distinguishes environment failures from its own", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.updater.stop();
     await fixture.operator.deleteBucket(BUCKETS.desiredState);
@@ -302,7 +302,7 @@ Deno.test("agent process: self-test distinguishes environment failures from its 
     assertEquals(checks.filter(({ result }) => result === "skipped").length, checks.length - 2);
   }));
 
-Deno.test("agent process: self-test reports a missing or unreadable file as an environment failure", () =>
+Deno.test("the agent's self-test reports a missing or unreadable file as an environment failure", () =>
   ProcessDevice.use(async (fixture) => {
     const config = async () => {
       const test = fixture.start("--self-test");
@@ -321,7 +321,7 @@ Deno.test("agent process: self-test reports a missing or unreadable file as an e
     assertEquals(await config(), "config failed version");
   }));
 
-Deno.test("agent process: self-test with NATS down fails after the window, as environment", () =>
+Deno.test("the agent's self-test reports an environment failure if NATS stays down", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.configure({ bounds: { natsRetryWindowMs: 500 } });
     await fixture.nats.kill9();

@@ -7,7 +7,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { brokerConfig, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 
-Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =>
+Deno.test("the agent process trusts a private CA, and exits with 75 for an unknown one", () =>
   ProcessDevice.use(async (fixture) => {
     const [authority, stranger] = await Promise.all([createTestAuthority(), createTestAuthority("a stranger")]);
     const { cert, key } = await authority.issue();
@@ -29,7 +29,7 @@ Deno.test("agent process: TLS with a private CA; an unknown CA is exit 75", () =
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: NATS that comes back within the window is no failure", () =>
+Deno.test("the agent process starts if NATS comes back within the window", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.nats.kill9();
     const agent = fixture.start();
@@ -39,7 +39,7 @@ Deno.test("agent process: NATS that comes back within the window is no failure",
     assertEquals(await agent.stop(), 0);
   }));
 
-Deno.test("agent process: feeds the watchdog, counts its starts, and ends for SIGINT as well", () =>
+Deno.test("the agent process feeds the watchdog, counts its starts, and exits on SIGINT", () =>
   ProcessDevice.use(async (fixture) => {
     fixture.environment = { WATCHDOG_USEC: "200000", FLEET_AGENT_STARTS: "3" };
     const agent = await fixture.startReady();
@@ -50,7 +50,7 @@ Deno.test("agent process: feeds the watchdog, counts its starts, and ends for SI
     assertEquals(await agent.end(), 0);
   }));
 
-Deno.test("agent process: SIGTERM at any moment of the start ends it soon, with 0 once it listens", () =>
+Deno.test("the agent process exits promptly on SIGTERM during startup, with 0 once it listens", () =>
   ProcessDevice.use(async (fixture) => {
     await fixture.updater.stop();
     const waiting = fixture.start();
@@ -69,7 +69,7 @@ Deno.test("agent process: SIGTERM at any moment of the start ends it soon, with 
     assert(performance.now() - startedMs < 10_000);
   }));
 
-Deno.test("credentialsExpireAt() is the earliest end among the certificates and tokens that are configured", async () => {
+Deno.test("credentialsExpireAt() returns the earliest expiry of the configured certificates and tokens", async () => {
   const directory = await Deno.makeTempDir();
   try {
     const [caFile, tokenFile] = [`${directory}/ca.pem`, `${directory}/token`];

@@ -5,7 +5,7 @@ import { DEVICE_ID } from "../../../testing/samples/agent_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { ProcessDevice } from "../../../testing/agent/agent_process.ts";
 
-Deno.test("agent process: at rest it holds no consumer and sends only heartbeats", () =>
+Deno.test("an idle agent process holds no consumer and sends only heartbeats", () =>
   ProcessDevice.use(async (fixture) => {
     const { operator } = fixture;
     await fixture.configure({ bounds: { natsWatchHeartbeatMs: 30_000 } });
@@ -25,7 +25,7 @@ Deno.test("agent process: at rest it holds no consumer and sends only heartbeats
     }
   }));
 
-Deno.test("agent process: the consumer limit delays startup and fails no self-test", () =>
+Deno.test("the consumer limit delays the agent's startup, but does not fail its self-test", () =>
   ProcessDevice.use(async (fixture) => {
     const { consumers, streams } = await fixture.operator.manager();
     const stream = streamName(BUCKETS.desiredState);

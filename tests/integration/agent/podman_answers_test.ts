@@ -40,7 +40,7 @@ async function failure(work: () => Promise<unknown>): Promise<string> {
   return `${code} ${failureClass} ${message}`;
 }
 
-Deno.test("Podman's adapter: a socket that is not there, and one at which nobody listens", async () => {
+Deno.test("the Podman adapter reports a missing socket, and one with no listener", async () => {
   const directory = await Deno.makeTempDir();
   const path = `${directory}/podman.sock`;
   try {
@@ -57,7 +57,7 @@ Deno.test("Podman's adapter: a socket that is not there, and one at which nobody
   }
 });
 
-Deno.test("Podman's adapter: an answer that does not come in time", async () => {
+Deno.test("the Podman adapter times out on a late response", async () => {
   const release = Promise.withResolvers<void>();
   await answered(async () => {
     await release.promise;
@@ -73,7 +73,7 @@ Deno.test("Podman's adapter: an answer that does not come in time", async () => 
   }, { requestTimeoutMs: 300 });
 });
 
-Deno.test("Podman's adapter: answers that it does not understand", async () => {
+Deno.test("the Podman adapter rejects malformed responses", async () => {
   const bodies = ["", "{", "null", "{}", '[{"Id": 1}]', '[{"Id": "a", "Names": [], "State": "running"}]'];
   for (const body of bodies) {
     await answered(() => new Response(body), async (engine) => {
@@ -93,7 +93,7 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("Podman's adapter: refusals in the words of its versions", async () => {
+Deno.test("the Podman adapter recognizes the refusals of each Podman version", async () => {
   const refused = (status: number, message: string) =>
     Response.json({ cause: "x", message, response: status }, { status });
   const words: readonly [string, number, string][] = [
@@ -120,7 +120,7 @@ Deno.test("Podman's adapter: refusals in the words of its versions", async () =>
   });
 });
 
-Deno.test("Podman's adapter: the result of a pull is at the end of its stream", async () => {
+Deno.test("the Podman adapter reads a pull's result from the end of its stream", async () => {
   const streams: readonly [string, RegExp | null][] = [
     ['{"stream":"Trying to pull"}\n{"images":["a"],"id":"a"}\n', null],
     ['{"images":["a"],"id":"a"}', null],
@@ -145,7 +145,7 @@ Deno.test("Podman's adapter: the result of a pull is at the end of its stream", 
   });
 });
 
-Deno.test("Podman's adapter: a pull that hangs ends at its time or with its signal, and leaves no connection", async () => {
+Deno.test("the Podman adapter ends a hung pull on timeout or abort, and closes the connection", async () => {
   const opened: AbortSignal[] = [];
   await answered((request) => {
     if (request.method === "GET") return new Response("{}");

@@ -30,7 +30,7 @@ async function linesOf(text: string, pieceBytes: number): Promise<string[]> {
   }
 }
 
-Deno.test("lines() hands on each line whole, in whatever pieces it comes, and cuts one that is too long", async () => {
+Deno.test("lines() yields whole lines from any chunking, and truncates overlong ones", async () => {
   const expected = ["1234567", "12345678", "12345678", "", "é", "last"];
   const text = "1234567\n12345678\n123456789 and more\n\né\nlast";
   for (const pieceBytes of [1, 3, 1_000]) assertEquals(await linesOf(text, pieceBytes), expected, `${pieceBytes}`);

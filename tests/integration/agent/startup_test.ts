@@ -54,7 +54,7 @@ Deno.test("an agent runs its startup steps in order, then sends READY with its P
     assertEquals(life.notifier.said.at(-1)?.stopping, true);
   }));
 
-Deno.test("every device info of a start says what the updater can do", () =>
+Deno.test("every device info during startup reports the updater's capabilities", () =>
   InProcessDevice.use(async (fixture) => {
     const capabilities: unknown[] = [];
     fixture.broker.stream(BUCKETS.deviceInfo)?.listen({
@@ -68,7 +68,7 @@ Deno.test("every device info of a start says what the updater can do", () =>
     assertEquals(capabilities, capabilities.map(() => ["https"]));
   }));
 
-Deno.test("an agent that is not the activation's target never gets READY; in every other phase it does", () =>
+Deno.test("an agent that is not the target never becomes READY while activating, but does otherwise", () =>
   InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "activating");
     const life = fixture.start();
@@ -109,7 +109,7 @@ Deno.test("an agent publishes an active transaction before READY, with its prede
     await life.stop();
   }));
 
-Deno.test("an agent without its updater waits, is visible, and becomes READY when it comes", () =>
+Deno.test("an agent waits visibly for its updater, and becomes READY when it appears", () =>
   InProcessDevice.use(async (fixture) => {
     fixture.updaterAway = true;
     const startedMs = performance.now();
@@ -204,7 +204,7 @@ Deno.test("an agent takes a complete snapshot before READY, however often it mus
     await life.stop();
   }));
 
-Deno.test("an agent whose NATS goes silent before READY exits 75 at the step that met it", () =>
+Deno.test("an agent exits 75 at the current step if NATS goes silent before READY", () =>
   InProcessDevice.use(async (fixture) => {
     const life = fixture.start({
       connect: () => {
@@ -235,7 +235,7 @@ Deno.test("a second agent ends with one clear line and touches nothing", () =>
     await next.stop();
   }));
 
-Deno.test("an agent that is stopped before READY ends at once, at whatever step, and gives its lock back", () =>
+Deno.test("an agent stopped at any step before READY exits at once and releases its lock", () =>
   InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "activating");
     fixture.updaterAway = true;
@@ -255,7 +255,7 @@ Deno.test("an agent that is stopped before READY ends at once, at whatever step,
     lock?.release();
   }));
 
-Deno.test("an agent ends by a defect in one of its loops", () =>
+Deno.test("an agent exits when one of its loops hits a bug", () =>
   InProcessDevice.use(async (fixture) => {
     let polls = 0;
     const life = fixture.start({
@@ -279,7 +279,7 @@ Deno.test("an agent whose NATS client closes permanently drains and exits, to be
     assertEquals(life.notifier.said.at(-1)?.stopping, true);
   }));
 
-Deno.test("an agent brings its documents back when the broker comes back without them", () =>
+Deno.test("an agent republishes its documents when the broker comes back without them", () =>
   InProcessDevice.use(async (fixture) => {
     fixture.updater.place(attemptOf(1), "failed");
     const life = fixture.start();

@@ -3,7 +3,7 @@ import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../
 import { managedPaths } from "../../../contracts/managed_paths.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 
-Deno.test("binariesBytes() adds up files only, up to its limit", () =>
+Deno.test("binariesBytes() sums only files, up to its limit", () =>
   inTempDir(async (directory) => {
     await Deno.mkdir(`${directory}/d`);
     // The directory itself counts as one of the listed names.

@@ -58,7 +58,7 @@ function usersConfig(deviceIds: readonly string[]): string {
 const as = (user: string, password: string) => ({ kind: "password", user, password: { value: password } }) as const;
 
 for (const [name, kindOf] of Object.entries(KINDS)) {
-  Deno.test(`${name} that was withdrawn while the device had no connection does not begin when it is back`, () =>
+  Deno.test(`${name} that was withdrawn while the device was offline does not start on reconnect`, () =>
     InProcessDevice.use(async (fixture) => {
       const { attempt, bucket, key, updater } = kindOf();
       const server = await startNatsServer({ config: usersConfig([DEVICE_ID]) });

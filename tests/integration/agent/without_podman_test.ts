@@ -28,7 +28,7 @@ function deferred(fixture: InProcessDevice, reason: string): Promise<unknown> {
   return waitUntil(reason, async () => (await fixture.beat())?.deferred?.reason === reason);
 }
 
-Deno.test("an agent that waits for Podman takes a system upgrade, and confirms it only once it is READY", () =>
+Deno.test("an agent that waits for Podman accepts a system upgrade, and confirms it only once it is READY", () =>
   InProcessDevice.use(async (fixture) => {
     const ledger = new FakeLedger(Date.now);
     const engine = withoutPodman(fixture);

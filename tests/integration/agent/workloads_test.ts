@@ -67,7 +67,7 @@ workloadTest("an emptied bucket, a lost generation and an interrupted snapshot r
   await life.stop();
 });
 
-workloadTest("says so of an entry that it cannot carry out", async ({ desired, engine, fixture }) => {
+workloadTest("reports an entry that it cannot carry out", async ({ desired, engine, fixture }) => {
   await desired.write([
     { schema: 1, deploymentId: uuidOf(1), name: "other", generation: 1, wasmV3: {} },
     { ...entryDocument(2, [APP], 4), schema: 3 },
@@ -91,7 +91,7 @@ workloadTest("says so of an entry that it cannot carry out", async ({ desired, e
   await life.stop();
 });
 
-workloadTest("without Podman in its configuration says so of every deployment", async ({ desired, fixture }) => {
+workloadTest("reports on every deployment that Podman is not configured", async ({ desired, fixture }) => {
   await desired.write([entryDocument(1, [APP])]);
   const life = fixture.start();
   await untilReported(fixture.operator, ["web-1 1 failed PodmanDisabled"]);
@@ -100,7 +100,7 @@ workloadTest("without Podman in its configuration says so of every deployment", 
   await life.stop();
 });
 
-workloadTest("waits for Podman where it can be seen, and gets READY when it is there", async (setting) => {
+workloadTest("waits visibly for Podman, and becomes READY when it appears", async (setting) => {
   const { desired, engine, fixture } = setting;
   await desired.write([entryDocument(1, [APP])]);
   engine.away = true;

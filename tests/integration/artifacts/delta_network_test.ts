@@ -34,7 +34,7 @@ for (const [words, code] of [["dns error", "E_FETCH_DNS"], ["os error 111", "E_F
   });
 }
 
-test("an outage that outlasts the index's retries does not cost the whole file", async (world, serve) => {
+test("an outage that outlasts the index's retries does not force a full download", async (world, serve) => {
   await using registry = startScriptedRegistry(await world.authority.issue());
   publish(registry);
   for (const url of [serve(), `oci://${registry.host}/agent:tag`]) {
@@ -43,7 +43,7 @@ test("an outage that outlasts the index's retries does not cost the whole file",
   }
 });
 
-test("a host that is busy for longer than the index may take does not cost the whole file", async (world, serve) => {
+test("a host that stays busy past the index's timeout does not force a full download", async (world, serve) => {
   const busy = { ...status(503), headers: { "retry-after": "90" } };
   const { verdict, bytes } = await upgrade(world, serve(sequence(status(503), file(NEW)), sequence(busy, file(INDEX))));
   assertEquals([verdict, bytes], ["assembled", DELTA_BYTES + 1]);
@@ -74,7 +74,7 @@ test("a host is reached by name and by address, through the proxy unless NO_PROX
   }
 });
 
-test("CA files that are invalid, joined or at their limit, and the system's CAs", async (world, serve) => {
+test("invalid, joined and maximum-size CA files, and the system's CAs, are handled", async (world, serve) => {
   const ours = world.authority.caCert;
   const other = (await createTestAuthority("another")).caCert.trimEnd();
   const device = { ...world, caFile: `${world.directory}/device.pem` };
@@ -95,7 +95,7 @@ test("CA files that are invalid, joined or at their limit, and the system's CAs"
   });
 });
 
-test("certificates, the CA file, the proxy and the scheme are checked as ever", async (world, serve) => {
+test("certificates, the CA file, the proxy and the scheme are checked as for a full download", async (world, serve) => {
   const certificates = [
     await world.authority.issueExpired(),
     await world.authority.issue({ notBefore: new Date(Date.now() + 3_600_000) }),
@@ -118,7 +118,7 @@ test("certificates, the CA file, the proxy and the scheme are checked as ever", 
   });
 });
 
-test("a registry's connection is cut at every chunk", async (world) => {
+test("a download survives a registry connection that is cut at every chunk", async (world) => {
   await using registry = startScriptedRegistry(await world.authority.issue());
   publish(registry);
   await using proxy = startFaultProxy({ hostname: "127.0.0.1", port: Number(new URL(registry.origin).port) });

@@ -57,7 +57,7 @@ test("only the index and the missing ranges are downloaded, with the URL's query
   assertEquals(ranges, [undefined, "bytes=98304-163839", `bytes=1081344-${NEW.length - 1}`]);
 });
 
-test("an older binary serves when the newest shares nothing, and a small one never does", async (world, serve) => {
+test("an older binary is the seed if the newest shares nothing, but a small one never is", async (world, serve) => {
   const unrelated = { "fleet-agent-v1.10.0": new Uint8Array(NEW.length) };
   assertEquals((await upgrade(world, serve(), { files: { ...unrelated, [SEED]: OLD } })).bytes, DELTA_BYTES);
   assertEquals((await upgrade(world, serve(), { files: unrelated })).bytes, INDEX.length + NEW.length);
@@ -67,7 +67,7 @@ test("an older binary serves when the newest shares nothing, and a small one nev
   }
 });
 
-test("an index that is absent, old, wrong or hostile leads to the whole file", async (world, serve, host) => {
+test("an absent, old, wrong or hostile index falls back to a full download", async (world, serve, host) => {
   const wrong = [
     LYING_INDEX,
     await encodeBlockIndex([OLD], "0".repeat(64)),
@@ -84,14 +84,14 @@ test("an index that is absent, old, wrong or hostile leads to the whole file", a
   assert(host.requests.every(({ path }) => path !== "/elsewhere"));
 });
 
-test("an index that never arrives leaves time for the whole file", async (world, serve) => {
+test("an index that never arrives leaves time for a full download", async (world, serve) => {
   const url = serve(file(NEW), { kind: "stall-before-header" });
   const { verdict, why } = await upgrade(world, url, { bounds: { requestTimeoutMs: 10_000 } });
   assertEquals(verdict, "fetched");
   assertStringIncludes(why, "Cannot fetch the block index: not done within");
 });
 
-test("a transient fault does not cost the whole file", async (world, serve) => {
+test("a transient fault does not force a full download", async (world, serve) => {
   const afterFault = (bytes: Uint8Array) =>
     [
       ...transientFaults(bytes),
@@ -116,7 +116,7 @@ test("a lasting fault of the artifact ends as it does without a delta", async (w
   assertEquals((await upgrade(world, serve(), { maxBytes: NEW.length - 1 })).verdict, "E_FETCH_TOO_LARGE policy");
 });
 
-test("ranges that are ignored, refused or garbled lead to the whole file", async (world, serve) => {
+test("ignored, refused or garbled ranges fall back to a full download", async (world, serve) => {
   const behaviours: ArtifactBehaviour[] = [
     ...[200, 206, 400, 403, 416, 500].map((status) => ({ kind: "no-parts", bytes: NEW, status }) as const),
     ...bodyFaults(NEW).map((of) => sequence({ kind: "as-range", of }, file(NEW))),
@@ -126,7 +126,7 @@ test("ranges that are ignored, refused or garbled lead to the whole file", async
   }
 });
 
-test("the right bytes of a range are enough, however they end or are labelled", async (world, serve) => {
+test("a range with the right bytes is accepted, however it ends or is labelled", async (world, serve) => {
   const bytes = NEW.subarray(3 * DELTA_BLOCK_BYTES, 5 * DELTA_BLOCK_BYTES);
   const bodies: ArtifactBehaviour[] = [
     { kind: "chunked", bytes },
@@ -156,7 +156,7 @@ test("an outage keeps what has arrived, for a delta or a plain resume", async (w
   }
 });
 
-test("a partial file gives its intact blocks, and survives a wrong index", async (world, serve) => {
+test("a partial file contributes its intact blocks, and survives a wrong index", async (world, serve) => {
   const partial = NEW.subarray(0, 500_000);
   const torn = await upgrade(world, serve(), { files: { [SEED]: OLD, [PARTIAL]: changed(partial, 0, 4) } });
   assertEquals([torn.verdict, torn.bytes], ["assembled", DELTA_BYTES - DELTA_BLOCK_BYTES]);
@@ -164,7 +164,7 @@ test("a partial file gives its intact blocks, and survives a wrong index", async
   assertEquals((await upgrade(world, url, { files: { [SEED]: OLD, [PARTIAL]: partial } })).verdict, "resumed");
 });
 
-test("cancellation and the time limit end it, and close its connections", async (world, serve, host) => {
+test("cancellation and the time limit end the download and close its connections", async (world, serve, host) => {
   const stall = { ...file(NEW), kind: "stall-in-body", afterBytes: 100 } as const;
   for (const [url, requests] of [[serve(stall), 2], [serve(stall, { kind: "stall-before-header" }), 3]] as const) {
     const canceling = new AbortController();
@@ -178,7 +178,7 @@ test("cancellation and the time limit end it, and close its connections", async 
   for (const { ended } of host.requests) await ended;
 });
 
-test("connections are cut at every chunk, and cut or stalled at random bytes", async (world, serve, host) => {
+test("a download survives cuts at every chunk, and cuts or stalls at random bytes", async (world, serve, host) => {
   await using proxy = startFaultProxy({ hostname: "127.0.0.1", port: host.port });
   const url = serve().replace(`:${host.port}`, `:${proxy.port}`);
   for (let chunk = 1; chunk === 1 || proxy.injected > 0; chunk++) {
@@ -199,7 +199,7 @@ test("connections are cut at every chunk, and cut or stalled at random bytes", a
   assertStringIncludes((await upgrade(world, url, { bounds: { connectTimeoutMs: 50 } })).message, "no connection");
 });
 
-test("a registry's referrers API leads to the index, and a bad answer to the whole file", async (world) => {
+test("the index is found by the referrers API, and a bad answer forces a full download", async (world) => {
   await using registry = startScriptedRegistry(await world.authority.issue());
   const put = (name: string, bytes: Uint8Array<ArrayBuffer>) =>
     registry.document(name, OCI_MANIFEST_TYPE, manifestOver({ digest: registry.blob(bytes), size: bytes.length }));
@@ -223,7 +223,7 @@ test("a registry's referrers API leads to the index, and a bad answer to the who
   }
 });
 
-test("the referrers tag leads to the index, however a registry without the API answers", async (world) => {
+test("the index is found by the referrers tag, however a registry without the API answers", async (world) => {
   await using registry = startScriptedRegistry(await world.authority.issue());
   const put = (name: string, bytes: Uint8Array<ArrayBuffer>) =>
     registry.document(name, OCI_MANIFEST_TYPE, manifestOver({ digest: registry.blob(bytes), size: bytes.length }));

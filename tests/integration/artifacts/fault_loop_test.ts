@@ -69,7 +69,7 @@ for (const [scheme, within] of Object.entries(SCHEMES)) {
       }
     }));
 
-  Deno.test(`${scheme}: cut at the n-th chunk of every connection, attempt after attempt until one succeeds`, () =>
+  Deno.test(`${scheme}: repeated attempts succeed when every connection is cut at the n-th chunk`, () =>
     within(async (world) => {
       const { proxy } = world;
       for (let chunk = 1;; chunk++) {
@@ -88,7 +88,7 @@ for (const [scheme, within] of Object.entries(SCHEMES)) {
       }
     }));
 
-  Deno.test(`${scheme}: cuts and stalls at random bytes`, async () => {
+  Deno.test(`${scheme}: a download survives cuts and stalls at random bytes`, async () => {
     const seed = freshSeed();
     const random = seededRandom(seed);
     await within(async (world) => {

@@ -41,7 +41,7 @@ const layerOf = (registry: ScriptedRegistry, overrides: Record<string, unknown> 
 );
 
 testBothPaths(
-  "an honest registry, by manifest and by index; what it says of digests is not read",
+  "an honest registry serves by manifest and by index, and its digest headers are ignored",
   (way) =>
     withRegistry(way, async ({ registry, of }) => {
       const manifest = registry.document("one", OCI_MANIFEST_TYPE, manifestOver(layerOf(registry)));
@@ -61,7 +61,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "manifests and indexes that are not an agent's are refused before a byte of the blob",
+  "manifests and indexes that are not an agent's are rejected before the blob is fetched",
   (way) =>
     withRegistry(way, async ({ registry, of }) => {
       const layer = layerOf(registry);
@@ -105,7 +105,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "a document is read up to its limit, announced or not",
+  "a document is read up to its limit, with or without a length",
   (way) =>
     withRegistry(way, async ({ registry, of }) => {
       const text = JSON.stringify(manifestOver(layerOf(registry)));
@@ -124,7 +124,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "a blob with other bytes, more of them, or fewer, is never installed",
+  "a blob with wrong, extra or missing bytes is never installed",
   (way) =>
     withRegistry(way, async ({ registry, of }) => {
       const digest = registry.blob(BYTES);
@@ -146,7 +146,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "the size of the layer is held against the attempt's limit",
+  "the layer's size is checked against the attempt's limit",
   (way) =>
     withRegistry(way, async ({ registry, of }) => {
       registry.document("tag", OCI_MANIFEST_TYPE, manifestOver(layerOf(registry)));
@@ -159,7 +159,7 @@ testBothPaths(
     }),
 );
 
-testBothPaths("a registry at an IPv6 address", (way) =>
+testBothPaths("a registry is reached at an IPv6 address", (way) =>
   withArtifactWorld(async (world) => {
     await using registry = startScriptedRegistry(await world.authority.issue({ names: ["::1"] }), "::1");
     publish(registry);
@@ -168,7 +168,7 @@ testBothPaths("a registry at an IPv6 address", (way) =>
     assertEquals((await upgrade(world, url, { files: way.files })).verdict, way.success);
   }));
 
-Deno.test("what an attempt over https has left, one over oci resumes", () =>
+Deno.test("an attempt over oci resumes a partial download from https", () =>
   withArtifactWorld(async (world) => {
     const certificate = await world.authority.issue();
     await using host = startArtifactHost({ certificate });

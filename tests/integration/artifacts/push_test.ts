@@ -65,7 +65,7 @@ function withRegistry(test: (world: PushWorld) => Promise<void>): Promise<void> 
 const agentUploads = ({ uploads }: UploadRegistry) =>
   uploads.filter(([, sizeBytes]) => sizeBytes > 2 && sizeBytes !== INDEX.length);
 
-Deno.test("an agent goes whole, also to registries that lose pieces or take none, and once", async () => {
+Deno.test("an agent is uploaded whole and once, even to registries that lose or refuse chunks", async () => {
   for (const pieces of [undefined, "first-only", "refused"] as const) {
     await withRegistry(async ({ registry, push }) => {
       registry.rules = pieces === undefined ? {} : { pieces };
@@ -79,7 +79,7 @@ Deno.test("an agent goes whole, also to registries that lose pieces or take none
   }
 });
 
-Deno.test("a proxy that refuses a large request gets pieces, or the larger ones that the registry asks for", async () => {
+Deno.test("an upload is chunked if a proxy refuses large requests, at the registry's minimum size", async () => {
   for (const extra of [-1, 0, 1]) {
     await withRegistry(async ({ registry, push }) => {
       const least = PUSH_PIECE_MAX_BYTES + extra;
@@ -98,7 +98,7 @@ Deno.test("a proxy that refuses a large request gets pieces, or the larger ones 
   });
 });
 
-Deno.test("a registry that refuses the types of agents says so before an agent is sent", () =>
+Deno.test("a registry that rejects the agent's media types is detected before the upload", () =>
   withRegistry(async ({ registry, push }) => {
     registry.rules = { knownTypes: ["application/vnd.cncf.helm.config.v1+json"] };
     const { code, err } = await push();
@@ -106,7 +106,7 @@ Deno.test("a registry that refuses the types of agents says so before an agent i
     assertStringIncludes(err, "it refuses the media types of agents (MANIFEST_INVALID)");
   }));
 
-Deno.test("a repository that does not exist yet is read with a token that may write, or is said to be missing", () =>
+Deno.test("a repository that does not exist yet is read with a push token, or reported as missing", () =>
   withRegistry(async (world) => {
     const { registry, host, push } = world;
     const scopes: (string | null)[] = [];
@@ -130,7 +130,7 @@ Deno.test("a repository that does not exist yet is read with a token that may wr
     assertStringIncludes(missing.err, "the repository does not exist (NAME_UNKNOWN)");
   }));
 
-Deno.test("an upload goes on at another host, which gets no login", () =>
+Deno.test("an upload continues on another host, which gets no credentials", () =>
   withRegistry(async (world) => {
     const { registry, storage, push } = world;
     registry.rules = { uploadOrigin: storage.origin };
@@ -145,7 +145,7 @@ Deno.test("an upload goes on at another host, which gets no login", () =>
     assertStringIncludes((await push(LOGIN)).err, "its upload leads to http, must be https");
   }));
 
-Deno.test("an upload that fails again and again is begun a bounded number of times, a busy registry is waited for", () =>
+Deno.test("a failing upload is retried a bounded number of times, and a busy registry is awaited", () =>
   withRegistry(async (world) => {
     let tries = 0;
     const failing = (status: number, times: number) => (request: Request, { searchParams }: URL) => {
@@ -161,7 +161,7 @@ Deno.test("an upload that fails again and again is begun a bounded number of tim
     assertEquals([(await world.push()).code, tries], [0, PUSH_STARTS_MAX + 2]);
   }));
 
-Deno.test("a registry's refusal is reported by its code and none of its words", () =>
+Deno.test("a registry's refusal is reported by its code without its text", () =>
   withRegistry(async (world) => {
     const errors = [{ code: "DENIED", message: "\u001b[31mwords\u001b[0m" }];
     for (const [status, exitCode] of [[405, 8], [403, 6], [413, 8]] as const) {

@@ -45,7 +45,7 @@ function withRegistry({ files }: DownloadPath, test: (world: LoginWorld) => Prom
 const redirect = (location: string, status = 307) => () => new Response(null, { status, headers: { location } });
 
 testBothPaths(
-  "a blob is followed to a storage, without the registry's token and with the range",
+  "a blob redirect is followed with the range, but without the registry's token",
   (way) =>
     withRegistry(way, async ({ registry, other, install }) => {
       const manifest = JSON.stringify(manifestOver({ digest: `sha256:${SHA256}`, size: BYTES.length }));
@@ -77,7 +77,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "redirects of a blob at their limit, and with the setting that turns them off",
+  "blob redirects are followed up to their limit, unless they are turned off",
   (way) =>
     withRegistry(way, async ({ registry, other, install }) => {
       for (const extra of [-1, 0, 1]) {
@@ -94,7 +94,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "redirects to anything but https without credentials are refused, and all of manifests and tokens",
+  "redirects are refused for manifests and tokens, and unless they are https without credentials",
   (way) =>
     withRegistry(way, async ({ registry, other, install, caFile }) => {
       const cases = [
@@ -124,7 +124,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "challenges that cannot be answered, and token services that give none",
+  "unanswerable challenges and token services that issue no token fail the fetch",
   (way) =>
     withRegistry(way, async ({ registry, other, install }) => {
       const challenged = (header: string | null) =>
@@ -169,7 +169,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "a token that has run out before the blob is asked for again",
+  "a token that expires before the blob is fetched is renewed",
   (way) =>
     withRegistry(way, async ({ registry, other, install }) => {
       const manifest = JSON.stringify(manifestOver({ digest: `sha256:${SHA256}`, size: BYTES.length }));
@@ -194,7 +194,7 @@ testBothPaths(
 );
 
 testBothPaths(
-  "a registry that is busy is asked again, and reached through the proxy of the environment",
+  "a busy registry is retried, and reached through the environment's proxy",
   (way) =>
     withRegistry(way, async ({ registry, install }) => {
       const manifest = JSON.stringify(manifestOver({ digest: `sha256:${SHA256}`, size: BYTES.length }));

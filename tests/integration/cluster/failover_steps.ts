@@ -80,7 +80,7 @@ export async function failoverSteps(t: Deno.TestContext): Promise<void> {
 
   await t.step("a watch whose consumer died with another server recovers", doomed.followsWrite);
 
-  await t.step("a client that knew only the dead server moves to another", async () => {
+  await t.step("a client that knows only the dead server moves to another", async () => {
     await eventually("a read", async () => await (await orphan.bucket(BUCKET)).get("kept"));
   });
 

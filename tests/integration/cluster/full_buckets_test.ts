@@ -55,19 +55,19 @@ testWithCluster("two operators recover full replicated buckets", async (t) => {
   const untilSwept = (name: BucketName) =>
     eventually(`room in ${name}`, async () => (await bus.space.usage(name)).usedBytes < 2_000);
 
-  await t.step("one that is full of delete markers", async () => {
+  await t.step("a bucket that is full of delete markers recovers", async () => {
     await untilSwept(reports.name);
     assertEquals(text(await reports.get("d1.kept")), "report");
     assert((await reports.create("d1.new", new Uint8Array(1_000))).ok);
   });
 
-  await t.step("one that a single device has filled", async () => {
+  await t.step("a bucket that a single device has filled recovers", async () => {
     await untilSwept(results.name);
     assertEquals(text(await results.get("d1.kept")), "result");
     assert((await results.create("d1.new", new Uint8Array(1_000))).ok);
   });
 
-  await t.step("one that has no room to remove a deleted deployment", async () => {
+  await t.step("a bucket with no room to remove a deleted deployment recovers", async () => {
     const store = await openStore({ bus });
     const desired = await bus.bucket(BUCKETS.desiredState);
     const untilEntries = (count: number) =>

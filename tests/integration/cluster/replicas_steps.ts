@@ -110,7 +110,7 @@ export async function replicasSteps(t: Deno.TestContext): Promise<void> {
     await watch.end();
   });
 
-  await t.step("reads through a server that lags show the present", async () => {
+  await t.step("reads through a lagging server return current values", async () => {
     const behind = cluster.other(await cluster.leader(BUCKETS.resources), await cluster.leader(BUCKETS.deviceGroups));
     const reader = await cluster.connect(behind, "operator", { ...PATIENT, snapshotStallMs: 200 });
     const store = await openStore({ bus: reader });

@@ -33,7 +33,7 @@ async function configProblems(path: string): Promise<readonly string[]> {
   return error.problems;
 }
 
-Deno.test("readConfig() returns what the decoder makes of the file, also through a link", async () => {
+Deno.test("readConfig() returns the decoded file, even through a symlink", async () => {
   await withFile('{"port": 3}', 0o640, async (path) => {
     assertEquals(await readConfig(path, decoder), { port: 3 });
     await Deno.symlink(path, `${path}.link`);
@@ -69,7 +69,7 @@ Deno.test("readConfig() takes a file with a byte-order mark, and reports a dupli
   });
 });
 
-Deno.test("readConfig() names one problem for a file that is missing, no file, no JSON or writable for everybody", async () => {
+Deno.test("readConfig() reports one problem for a missing, irregular, non-JSON or world-writable file", async () => {
   await withFile("{", 0o640, async (path) => {
     assertEquals(await configProblems(path), ["line 1, column 1: unclosed bracket: expected }"]);
     const missing = await assertRejects(() => readConfig(`${path}.missing`, decoder), ConfigError);
@@ -91,7 +91,7 @@ async function classOf(work: () => Promise<unknown>): Promise<string> {
 /** Root may read whatever the mode says. */
 const isRoot = Deno.uid() === 0;
 
-Deno.test("a configuration that cannot be read is the site's fault, one that cannot be decoded the program's", async () => {
+Deno.test("an unreadable configuration is the site's fault, and an undecodable one the program's", async () => {
   await withFile('{"port": 10}', 0o640, async (path) => {
     assertEquals(await classOf(() => readConfig(path, decoder)), "version: 1");
     assertEquals(await classOf(() => readConfig(`${path}.missing`, decoder)), "environment: 1");
@@ -110,7 +110,7 @@ Deno.test("a configuration that cannot be read is the site's fault, one that can
   });
 });
 
-Deno.test("requireSecrets() reports a secret that cannot be read as the site's fault, one that is too large as the program's", async () => {
+Deno.test("requireSecrets() blames the site for an unreadable secret, and the program for an oversized one", async () => {
   await withFile("secret", 0o640, async (path) => {
     const secret = { field: "nats.passwordFile", path };
     const missing = { field: "nats.tokenFile", path: `${path}.missing` };
@@ -127,7 +127,7 @@ Deno.test("requireSecrets() reports a secret that cannot be read as the site's f
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`readConfig() at ${CONFIG_MAX_BYTES + extra} bytes`, async () => {
+  Deno.test(`readConfig() applies its size limit to ${CONFIG_MAX_BYTES + extra} bytes`, async () => {
     const content = '{"port": 3}'.padEnd(CONFIG_MAX_BYTES + extra, " ");
     await withFile(content, 0o640, async (path) => {
       if (extra <= 0) assertEquals(await readConfig(path, decoder), { port: 3 });
@@ -135,7 +135,7 @@ for (const extra of [-1, 0, 1]) {
     });
   });
 
-  Deno.test(`readConfig() with ${CONFIG_PROBLEMS_MAX + extra} problems`, async () => {
+  Deno.test(`readConfig() bounds a list of ${CONFIG_PROBLEMS_MAX + extra} problems`, async () => {
     const names = Array.from({ length: CONFIG_PROBLEMS_MAX + extra }, (_, index) => `x${index}`);
     const content = JSON.stringify({ port: 3, ...Object.fromEntries(names.map((name) => [name, 1])) });
     await withFile(content, 0o640, async (path) => {
@@ -146,7 +146,7 @@ for (const extra of [-1, 0, 1]) {
   });
 }
 
-Deno.test("readGuardedFile() refuses every forbidden permission bit and takes the others", async () => {
+Deno.test("readGuardedFile() refuses every forbidden permission bit and accepts the others", async () => {
   const options = { what: "the secret", maxBytes: 9, forbiddenMode: MODE_WORLD_ANY };
   await withFile("s", 0o640, async (path) => {
     assertEquals(await readGuardedFile(path, options), new TextEncoder().encode("s"));
@@ -171,7 +171,7 @@ Deno.test("readGuardedFile() does not wait for the writer of a named pipe", asyn
   });
 });
 
-Deno.test("readConfig() names what cannot be seen in a rejected value", async () => {
+Deno.test("readConfig() names invisible characters in a rejected value", async () => {
   await withFile('{"levels": ["in\u200bfo", "info "]}', 0o640, async (path) => {
     const levels = object({ levels: list(oneOf(["info"]), 2) });
     const { problems } = await assertRejects(() => readConfig(path, levels), ConfigError);

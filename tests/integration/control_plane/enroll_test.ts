@@ -19,7 +19,7 @@ function logIn({ dir, open }: ControlPlane, user: string) {
   });
 }
 
-Deno.test("without Zitadel, device enroll makes a password that works until its folder is deleted", async () => {
+Deno.test("without Zitadel, device enroll creates a password that works until its folder is deleted", async () => {
   await using plane = await startControlPlane();
   const reload = () => plane.server.reload("include nats-1/nats.conf");
   assertEquals(

@@ -134,7 +134,7 @@ Deno.test("status reports a server's certificate that ends tomorrow", async () =
   await fails(`${login} status`, 11, notAfter.toISOString());
 });
 
-Deno.test("the end of an expired certificate can be read, and a server without TLS has none", async () => {
+Deno.test("an expired certificate's expiry can be read, and a server without TLS has none", async () => {
   const { signal } = new AbortController();
   await using expired = await startTlsNatsServer({ expired: true });
   assert(Number(await certificateExpiryMs(expired.url, signal)) < Date.now());

@@ -17,7 +17,7 @@ async function tar(...args: string[]): Promise<void> {
   assert((await new Deno.Command("tar", { args }).output()).success);
 }
 
-Deno.test("commands that change the folder at once all take effect", async () => {
+Deno.test("concurrent commands that change the folder all take effect", async () => {
   await using fleet = await newFleet();
   const ids = ["a", "b", "c", "d", "e", "f"];
   const lines = [...ids.map((id) => fleet.enroll(id)), fleet.enroll("a", "twin"), `${fleet.init} --admin other`];
@@ -28,7 +28,7 @@ Deno.test("commands that change the folder at once all take effect", async () =>
   assertEquals(await succeeds(fleet.init), "");
 });
 
-Deno.test("the next command finishes a change that was cut short", async () => {
+Deno.test("the next command finishes an interrupted change", async () => {
   await using fleet = await newFleet();
   // The new administrator's folder cannot be made, after the plan has been written.
   await Deno.writeTextFile(`${fleet.dir}/admins/other`, "");
@@ -65,7 +65,7 @@ Deno.test("every change of logins, and nothing else, says that a backup is due",
   assert(!await isDue(fleet.init));
 });
 
-Deno.test("a restored folder gives its date once, and readmits a device that it has forgotten", async () => {
+Deno.test("a restored folder reports its date once, and readmits a device that it has forgotten", async () => {
   await using temp = await tempFolder();
   await using plane = await startControlPlane({ deviceIds: ["old"] });
   const { dir } = plane;

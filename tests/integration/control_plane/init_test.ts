@@ -65,7 +65,7 @@ Deno.test("nats init names the invalid option and writes nothing", async () => {
   assertEquals([...Deno.readDirSync(temp.dir)], []);
 });
 
-Deno.test("a server holds the largest fleet's buckets, and can show the site's own certificate", async () => {
+Deno.test("a server holds the largest fleet's buckets, and can present the site's own certificate", async () => {
   await using plane = await startControlPlane({ fleetSize: FLEET_SIZE_MAX });
   const { dir } = plane;
   await (await plane.connect("operator")).ensureBuckets(BUCKET_SPECS, FLEET_SIZE_MAX, 1);

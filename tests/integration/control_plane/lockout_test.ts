@@ -133,7 +133,7 @@ Deno.test("nats init refuses to replace a lost CA, but issues its certificate ag
   await fails(`${fleet.init} --host one --data-dir ${fleet.root}/data`, 2, FLAG, "would not trust new keys");
 });
 
-Deno.test("nats init refuses to part servers from their data", async () => {
+Deno.test("nats init refuses to separate servers from their data", async () => {
   await using fleet = await enrolledFleet("--host one");
   await Deno.mkdir(`${fleet.root}/data/nats-1/jetstream`, { recursive: true });
   await fleet.refuses(`--data-dir ${fleet.root}/moved`, "without the fleet's data");
@@ -174,7 +174,7 @@ Deno.test("nats init asks for a restart only when it has changed a service's fil
   ]);
 });
 
-Deno.test("generated certificates are valid from 1970, and nats check warns of one that ends soon", async () => {
+Deno.test("generated certificates are valid from 1970, and nats check warns of one that expires soon", async () => {
   await using plane = await startControlPlane();
   const { dir } = plane;
   for (const name of ["ca.pem", "nats-1/cert.pem"]) {

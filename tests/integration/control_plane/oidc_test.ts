@@ -36,7 +36,7 @@ Deno.test("nats init configures the callout for any issuer, and refuses to lock 
   assertObjectMatch(await tokens(), { audience: "1", deviceIdClaim: "sub" });
 });
 
-Deno.test("device enroll makes a key for another issuer once, with its public half in both forms", async () => {
+Deno.test("device enroll creates a key for another issuer once, with its public key in both forms", async () => {
   await using temp = await tempFolder();
   const [dir, out] = [`${temp.dir}/fleet`, `${temp.dir}/a`];
   await succeeds(`nats init --dir ${dir} --host a --data-dir ${temp.dir}/data ${OIDC} --oidc-scope fleet`);

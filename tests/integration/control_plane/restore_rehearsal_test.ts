@@ -89,7 +89,7 @@ Deno.test("a restore that this server or login cannot finish deletes nothing", a
     await refuses(`the login ${user}`, withArchive(archive), 6, "nothing was deleted", user);
   }
 
-  await t.step("what an interrupted rehearsal left behind does not stop the next", async () => {
+  await t.step("the leftovers of an interrupted rehearsal do not block the next one", async () => {
     await bus.core.apiCall(
       `${API_PREFIX}.STREAM.CREATE.FLEET_RESTORE_TRIAL_1`,
       { name: "FLEET_RESTORE_TRIAL_1" },

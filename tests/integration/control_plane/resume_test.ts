@@ -14,7 +14,7 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { eventually } from "../../../testing/servers/nats/nats_cluster.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
-Deno.test("resume asks before it does what it previews, and no tick from before the restore runs", async () => {
+Deno.test("resume previews and asks first, and no tick from before the restore runs", async () => {
   await using plane = await startControlPlane();
   await using stack = new AsyncDisposableStack();
   const world = await InProcessFleet.open({ connect: () => plane.connect("admin") });

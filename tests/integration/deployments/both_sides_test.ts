@@ -34,7 +34,7 @@ function test(name: string, body: (setting: Setting) => Promise<void>): void {
 const workload = (...containers: readonly WorkloadContainer[]) => ({ podmanV0: { containers: [...containers] } });
 const names = (engine: FakeEngine) => engine.all.map(({ name, phase }) => `${name} ${phase}`).sort();
 
-test("a deployment runs on the device and is counted; deleted, it is gone", async ({ engine, fixture, world }) => {
+test("a deployment runs on the device, is counted, and is removed on deletion", async ({ engine, fixture, world }) => {
   await world.operator();
   const life = fixture.start({ engine });
   await world.groups(DEVICE_ID, ["edge"]);
@@ -59,7 +59,7 @@ test("a deployment runs on the device and is counted; deleted, it is gone", asyn
   await life.stop();
 });
 
-test("leaving the group takes the containers, a failing outage of everything does not", async (setting) => {
+test("leaving the group removes the containers, but losing the operator's buckets does not", async (setting) => {
   const { engine, fixture, world } = setting;
   let stop = await world.operator();
   const life = fixture.start({ engine });
@@ -83,7 +83,7 @@ test("leaving the group takes the containers, a failing outage of everything doe
   await life.stop();
 });
 
-test("an agent that was away does what was changed meanwhile", async ({ engine, fixture, world }) => {
+test("an agent that was offline applies the changes that it missed", async ({ engine, fixture, world }) => {
   await world.operator();
   let life = fixture.start({ engine });
   await world.groups(DEVICE_ID, ["edge"]);

@@ -15,7 +15,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
-Deno.test("fetch() yields the bytes as they are", () =>
+Deno.test("fetch() yields the bytes unchanged", () =>
   withWorld(async (world) => {
     for (const kind of ["file", "chunked"] as const) {
       const fetched = await fetchAll(world, world.host.answer(`/${kind}`, { kind, bytes: BYTES }));
@@ -26,7 +26,7 @@ Deno.test("fetch() yields the bytes as they are", () =>
     assertEquals([method, headers?.get("accept-encoding"), headers?.get("range")], ["GET", "identity", undefined]);
   }));
 
-Deno.test("bodies around the sizes of the buffers come whole, also when they break and are resumed", () =>
+Deno.test("bodies near the buffer sizes arrive whole, even when interrupted and resumed", () =>
   withWorld(async (world) => {
     const all = new Uint8Array(2 * DIGEST_CHUNK_BYTES + 1);
     for (let at = 0; at < all.length; at += 65_536) crypto.getRandomValues(all.subarray(at, at + 65_536));
@@ -79,7 +79,7 @@ Deno.test("each fault gives one typed error", () =>
     }
   }));
 
-Deno.test("nothing is decoded, and an encoding refuses no bytes that are the artifact", () =>
+Deno.test("a body is never decoded, and an encoding header does not reject the right bytes", () =>
   withWorld(async (world) => {
     const bombed = new Blob([new Uint8Array(64 * 1_024 * 1_024)]).stream().pipeThrough(new CompressionStream("gzip"));
     const bomb = new Uint8Array(await new Response(bombed).arrayBuffer());
@@ -93,7 +93,7 @@ Deno.test("nothing is decoded, and an encoding refuses no bytes that are the art
     }
   }));
 
-Deno.test("bytes that are the artifact are enough, however the connection ends and whatever they are called", () =>
+Deno.test("the right bytes are accepted, however the connection ends and whatever their type", () =>
   withWorld(async (world) => {
     const script = new TextEncoder().encode("#!/bin/sh\n");
     const cases: readonly (readonly [ArtifactBehaviour, Uint8Array])[] = [
@@ -129,7 +129,7 @@ Deno.test("an endless body is cut soon after the limit, and the connection is cl
     assertLess(seen?.bodyBytesSent ?? Infinity, MAX_BYTES + 16 * 1_024 * 1_024);
   }));
 
-Deno.test("whoever stops reading closes the connection", () =>
+Deno.test("the connection closes when the consumer stops reading", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/endless", { kind: "endless" });
     const fetcher = httpsFetcher({ caFile: world.caFile });
@@ -141,7 +141,7 @@ Deno.test("whoever stops reading closes the connection", () =>
     await world.host.requests[0]?.ended;
   }));
 
-Deno.test("silence before the header has more time with each try, silence in the body that of the whole", () =>
+Deno.test("the header timeout grows with each try, and a silent body gets the full timeout", () =>
   withWorld(async (world) => {
     const silent = world.host.answer("/silent", { kind: "stall-before-header" });
     const noHeader = await fetchAll(world, silent, { bounds: { stallTimeoutMs: 1 } });
@@ -154,7 +154,7 @@ Deno.test("silence before the header has more time with each try, silence in the
     for (const request of world.host.requests) await request.ended;
   }));
 
-Deno.test("a server that accepts and then says nothing, not even TLS, ends at the bound of a connection", () =>
+Deno.test("a server that accepts but never starts TLS hits the connection timeout", () =>
   withWorld(async (world) => {
     using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
     const conns: Deno.Conn[] = [];
@@ -170,21 +170,21 @@ Deno.test("a server that accepts and then says nothing, not even TLS, ends at th
     for (const conn of conns) conn.close();
   }));
 
-Deno.test("bounds can be lowered and never raised", () => {
+Deno.test("timeouts can be lowered but not raised", () => {
   assertEquals(loweredBound(HTTPS_CONNECT_TIMEOUT_MS, undefined), 15_000);
   assertEquals(loweredBound(HTTPS_REQUEST_TIMEOUT_MS, 300_000), 300_000);
   assertEquals(loweredBound(HTTPS_REQUEST_TIMEOUT_MS, 299_999), 299_999);
   assertEquals(loweredBound(HTTPS_REQUEST_TIMEOUT_MS, 300_001), 300_000);
 });
 
-Deno.test("the compiled ceiling holds whatever the attempt says", () =>
+Deno.test("the compiled size limit applies whatever the attempt says", () =>
   withWorld(async (world) => {
     const above = { kind: "wrong-length", bytes: BYTES, contentLength: ARTIFACT_MAX_BYTES + 1 } as const;
     const fetched = await fetchAll(world, world.host.answer("/huge", above), { maxBytes: 2 * ARTIFACT_MAX_BYTES });
     assertEquals(verdict(fetched), "E_FETCH_TOO_LARGE policy");
   }));
 
-Deno.test("canceling ends a transfer and one that has not begun", () =>
+Deno.test("canceling ends both a running and a pending transfer", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/stalling", { kind: "stall-in-body", bytes: BYTES, afterBytes: 100 });
     const canceling = new AbortController();
@@ -213,7 +213,7 @@ Deno.test("certificates that are expired, unknown or for another name are refuse
     }
   }));
 
-Deno.test("a name, an IPv4 and an IPv6 address are each verified as what they are", () =>
+Deno.test("a hostname, an IPv4 and an IPv6 address are each verified by their type", () =>
   withWorld(async (world) => {
     const addresses = [["127.0.0.1", undefined], ["127.0.0.1", "localhost"], ["::1", undefined]] as const;
     for (const [hostname, urlHost] of addresses) {
@@ -234,7 +234,7 @@ Deno.test("a missing or invalid CA file is an error of the device", () =>
     assertEquals(verdict(await fetchAll(world, url)), "E_FETCH_CA_FILE environment");
   }));
 
-Deno.test("every authority of a CA file is trusted, however the file was put together", () =>
+Deno.test("every CA in a CA file is trusted, however the file was assembled", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/agent", { kind: "file", bytes: BYTES });
     const other = (await createTestAuthority("another")).caCert.trimEnd();
@@ -255,7 +255,7 @@ Deno.test("a CA file is read up to its limit", () =>
     }
   }));
 
-Deno.test("no name, no listener and no https are errors without a connection", () =>
+Deno.test("an unknown host, a closed port and a non-https URL fail without a connection", () =>
   withWorld(async (world) => {
     const listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
     const { port } = listener.addr;
@@ -269,7 +269,7 @@ Deno.test("no name, no listener and no https are errors without a connection", (
     assertEquals(world.host.connections, 0);
   }));
 
-Deno.test("the proxy of the environment is used, and one that refuses is no fault of the release", () =>
+Deno.test("the environment's proxy is used, and its refusal is not the release's fault", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/agent", { kind: "file", bytes: BYTES });
     await using proxy = forwardingProxy();
@@ -284,7 +284,7 @@ Deno.test("the proxy of the environment is used, and one that refuses is no faul
     });
   }));
 
-Deno.test("what NO_PROXY names is reached without the proxy, and all else through it", () =>
+Deno.test("hosts in NO_PROXY bypass the proxy, and all others use it", () =>
   withWorld(async (world) => {
     await using host = startArtifactHost({ certificate: await world.authority.issue(), urlHost: "localhost" });
     const url = host.answer("/agent", { kind: "file", bytes: BYTES });

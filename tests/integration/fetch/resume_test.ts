@@ -9,7 +9,7 @@ import { createTestAuthority } from "../../../testing/servers/https/test_authori
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { BYTES, bytesSent, fetchAll, MAX_BYTES, verdict, withWorld } from "./fetching_device.ts";
 
-Deno.test("a transfer that breaks is resumed where it broke, under no condition", () =>
+Deno.test("a broken transfer resumes where it stopped, with an unconditional request", () =>
   withWorld(async (world) => {
     const breaking = { kind: "truncated", bytes: BYTES, afterBytes: 20_000, etag: '"v1"' } as const;
     const fetched = await fetchAll(world, world.host.answer("/breaking", breaking));
@@ -32,7 +32,7 @@ Deno.test("a transfer is resumed a bounded number of times", () =>
     assertEquals(world.host.requests.length, 11);
   }));
 
-Deno.test("a transfer that falls silent is resumed", () =>
+Deno.test("a stalled transfer is resumed", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/silent", { kind: "stall-in-body", bytes: BYTES, afterBytes: 30_000, etag: '"v1"' });
     const running = fetchAll(world, url, { bounds: { stallTimeoutMs: 100 } });
@@ -46,7 +46,7 @@ Deno.test("a transfer that falls silent is resumed", () =>
 
 const FIRST = { kind: "truncated", bytes: BYTES, afterBytes: 30_000, etag: '"v1"' } as const;
 
-Deno.test("mirrors may call the same artifact by other tags, and one that changed is never mixed with the earlier one", () =>
+Deno.test("mirrors may use different ETags, and a changed artifact is never mixed with the earlier one", () =>
   withWorld(async (world) => {
     const mirror = { kind: "file", bytes: BYTES, etag: '"v2"' } as const;
     const mirrored = world.host.answer("/mirrored", { kind: "sequence", of: [FIRST, mirror] });
@@ -57,7 +57,7 @@ Deno.test("mirrors may call the same artifact by other tags, and one that change
     assertEquals(verdict(await fetchAll(world, changing, { artifact: newer.bytes })), "E_FETCH_RANGE environment");
   }));
 
-Deno.test("a server that refuses to send a part is asked for the whole", () =>
+Deno.test("a server that refuses a range is asked for the whole file", () =>
   withWorld(async (world) => {
     for (const status of [400, 403, 416, 500]) {
       const path = `/${status}`;
@@ -69,7 +69,7 @@ Deno.test("a server that refuses to send a part is asked for the whole", () =>
     }
   }));
 
-Deno.test("an answer without a length that ends too early is resumed, and one that ends there again has its end there", () =>
+Deno.test("a short response without a length is resumed, and counts as ended if it stops there again", () =>
   withWorld(async (world) => {
     const upTo = (length: number) => ({ kind: "open-ended", bytes: BYTES.subarray(0, length), end: "close" }) as const;
     for (const [index, known] of [{ artifact: BYTES }, {}].entries()) {
@@ -84,7 +84,7 @@ Deno.test("an answer without a length that ends too early is resumed, and one th
     }
   }));
 
-Deno.test("a login page in the way costs nothing of what is there", () =>
+Deno.test("an intercepting login page does not discard the partial download", () =>
   withWorld(async (world) => {
     const page = { kind: "page", text: "<html>Please log in" } as const;
     const of = [page, page, { kind: "file", bytes: BYTES, etag: '"v1"' }] as const;
@@ -94,7 +94,7 @@ Deno.test("a login page in the way costs nothing of what is there", () =>
     assertEquals(world.host.requests.map(({ bodyBytesSent }) => bodyBytesSent), [19, 19, BYTES.length - 40_000]);
   }));
 
-Deno.test("a busy server is left alone as long as it asks, and asked for as long as there is time", () =>
+Deno.test("a busy server is retried after the delay that it asks for, while time remains", () =>
   withWorld(async (world) => {
     const pauses: number[] = [];
     const clock = {
@@ -121,7 +121,7 @@ Deno.test("a busy server is left alone as long as it asks, and asked for as long
     assertGreater(world.host.requests.length - before, 2 + FETCH_RESUMES_MAX);
   }));
 
-Deno.test("bytes that are there already are left out, whether or not the server can", () =>
+Deno.test("bytes already downloaded are skipped, whether or not the server supports ranges", () =>
   withWorld(async (world) => {
     const cases: readonly (readonly [ArtifactBehaviour, string])[] = [
       [{ kind: "file", bytes: BYTES, etag: '"v1"' }, "fetched"],
@@ -157,7 +157,7 @@ Deno.test("environment failures are retried, policy failures are not", () =>
     assertEquals(host.connections, 1 + FETCH_RESUMES_MAX, "a certificate may be that of a login page on the way");
   }));
 
-Deno.test("a server that is back within the time is no failure", () =>
+Deno.test("a transfer succeeds if the server comes back in time", () =>
   withWorld(async (world) => {
     const url = world.host.answer("/late", { kind: "status", status: 502 });
     const running = fetchAll(world, url, { bounds: { resumeMinMs: 50, resumeMaxMs: 50 } });

@@ -5,7 +5,7 @@ import { withSystemAuthorities } from "../../../testing/servers/https/system_aut
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { BYTES, CALM, MAX_BYTES, withWorld } from "./fetching_device.ts";
 
-Deno.test("without a CA file the system's authorities are trusted, as they are at each fetch", () =>
+Deno.test("without a CA file, the system's CAs are trusted and reread for each fetch", () =>
   withWorld(async ({ authority, caFile, host }) => {
     const url = host.answer("/agent", { kind: "file", bytes: BYTES });
     const fetcher = httpsFetcher({ bounds: CALM });

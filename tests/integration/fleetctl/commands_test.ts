@@ -195,7 +195,7 @@ fleetctlTest("describes, deletes, pauses, resumes and retries", async (world) =>
   assertEquals((await world.run(["delete", "device", "device-1", "--ignore-not-found"])).code, 0);
 });
 
-fleetctlTest("refuses bad files with their place, and applies nothing of them", async (world) => {
+fleetctlTest("rejects invalid files with the position, and applies none of them", async (world) => {
   const bad: readonly (readonly [string, string, string])[] = [
     ["sha256:", "sha265:", "spec.artifacts[0].sha265: is not a known field; did you mean sha256?"],
     ["maxBytes: 1000000", "maxBytes: many", "spec.artifacts[0].maxBytes: must be an integer, not a string"],
@@ -227,7 +227,7 @@ fleetctlTest("refuses bad files with their place, and applies nothing of them", 
   assertEquals(JSON.parse((await world.run(["get", "devices", "-o", "json"])).out).items, []);
 });
 
-fleetctlTest("lets two applies at once end as one of them", async (world) => {
+fleetctlTest("resolves two concurrent applies to one of them", async (world) => {
   const names = Array.from({ length: 20 }, (_, index) => `d${index}`);
   const file = (group: string) => names.map((name) => deviceFile(name, `[${group}]`)).join("");
   const runs = await Promise.all([
@@ -243,7 +243,7 @@ fleetctlTest("lets two applies at once end as one of them", async (world) => {
   }
 });
 
-fleetctlTest("does not apply what was read before somebody else's change", async (world) => {
+fleetctlTest("does not apply a document that was read before someone else's change", async (world) => {
   await fill(world);
   const read = (await world.run(["get", "device", "device-4", "-o", "yaml"])).out;
   await world.run(["apply", "-f", "-"], { stdin: deviceFile("device-4", "[other]") });

@@ -66,7 +66,7 @@ fleetctlTest("says who was refused, and never the password", async (world) => {
   assert(inUrl.err.includes("--password-file") && !inUrl.err.includes("s3cret"), inUrl.err);
 });
 
-Deno.test("fleetctl: says what to do when nobody answers, soon", async () => {
+Deno.test("fleetctl: promptly says what to do when no server answers", async () => {
   const world = await FleetctlOnNats.open({ buckets: false });
   try {
     const { url } = world.server;
@@ -83,7 +83,7 @@ Deno.test("fleetctl: says what to do when nobody answers, soon", async () => {
   }
 });
 
-fleetctlTest("says that the operator has never run where there are no buckets", async (world) => {
+fleetctlTest("says that the operator has never run when there are no buckets", async (world) => {
   const { code, out, err } = await world.run(["get", "devices"]);
   assertEquals([code, out], [5, ""]);
   assert(err.includes("fleet-operator creates the buckets"), err);

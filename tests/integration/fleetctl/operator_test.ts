@@ -16,7 +16,7 @@ const RELEASE = JSON.stringify({
   },
 });
 
-fleetctlTest("previews exactly what the operator then does, and lists who is behind its counts", async (world) => {
+fleetctlTest("previews exactly what the operator then does, and lists the devices behind its counts", async (world) => {
   await withOperator(world, async (fleet) => {
     fleet.device("good", { downloadedBytes: 1_024 });
     fleet.device("bad", { outcome: () => "rolled-back", downloadedBytes: 2_048 });
@@ -75,7 +75,7 @@ fleetctlTest("previews exactly what the operator then does, and lists who is beh
   });
 });
 
-fleetctlTest("retries what failed, and only there", async (world) => {
+fleetctlTest("retries only the devices that failed", async (world) => {
   await withOperator(world, async (fleet) => {
     let good = false;
     const bad = fleet.device("bad", { outcome: () => good ? "complete" : "failed" });

@@ -8,7 +8,7 @@ import { withOperator } from "./with_operator.ts";
 const RUN = ["task", "run", "upgrade", "--group", "edge"];
 
 fleetctlTest(
-  "task: previews exactly what is then frozen, asks, runs, and lists who is behind its counts",
+  "task: previews exactly the targets that are frozen, asks, runs, and lists the devices per count",
   async (world) => {
     await withOperator(world, async (fleet) => {
       const tasks = new FleetTasks(fleet);

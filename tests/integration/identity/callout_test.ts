@@ -119,7 +119,7 @@ Deno.test("the auth callout", async (t) => {
     }
   });
 
-  await t.step("accepts a new key at once, and a withdrawn one no longer", async () => {
+  await t.step("accepts a new key at once, and rejects a withdrawn one", async () => {
     await using callout = await readyCallout(plane);
     const old = issuer.token("a");
     issuer.rotate();
@@ -149,7 +149,7 @@ Deno.test("the auth callout", async (t) => {
     await waiting;
   });
 
-  await t.step("shares the logins with others, but only once it has keys", async () => {
+  await t.step("shares logins with other instances, but only once it has keys", async () => {
     await using first = await readyCallout(plane);
     issuer.fault = unavailable;
     await using second = await runCallout(plane, { metrics: { port: 0 }, savedKeySet: null });
@@ -192,7 +192,7 @@ Deno.test("the auth callout", async (t) => {
       JSON.stringify({ ...settings, ...changes, tokens: { ...settings.tokens, ...tokens } }),
     );
 
-  await t.step("remembers the latest keys across a restart, unless the issuer is another one", async () => {
+  await t.step("remembers the latest keys across a restart, unless the issuer has changed", async () => {
     issuer.rotate();
     await using before = await readyCallout(plane);
     await logIn(plane);
@@ -204,7 +204,7 @@ Deno.test("the auth callout", async (t) => {
     assertEquals((await loadCalloutConfig(plane.calloutConfig)).savedKeySet, null);
   });
 
-  await t.step("starts from keys that a person saved while the issuer is down", async () => {
+  await t.step("starts from manually saved keys while the issuer is down", async () => {
     const jwksFile = `${plane.dir}/jwks.json`;
     await Deno.writeTextFile(jwksFile, JSON.stringify(issuer.keySet), { mode: 0o644 });
     await configure({}, { jwksFile });

@@ -61,7 +61,7 @@ Deno.test("a service user's key", async (t) => {
     for (const skewMs of [-86_400_000, 60_000]) await request({}, Date.now() + skewMs);
   });
 
-  await t.step("gets one line that says why there is no token", async () => {
+  await t.step("gets a one-line reason when no token is issued", async () => {
     await assertRejects(() => requestToken(settings, key, Date.now(), signal), FleetError, "certificate");
     await assertRejects(() => request({ issuer: `${issuer.url}/` }), FleetError, "HTTP 400: invalid_grant: unexpected");
     await assertRejects(() => request({ tokenUrl: `${issuer.url}/other` }), FleetError, "/other: HTTP 404");

@@ -134,7 +134,7 @@ async function startBalancer(targetPort: number) {
   };
 }
 
-test("a watch behind a balancer that closes idle connections goes on without a new list", async (server) => {
+test("a watch behind a balancer that closes idle connections resumes without relisting", async (server) => {
   const { access } = await adminLogin(server);
   await using balancer = await startBalancer(Number(new URL(access.server).port));
   using stack = new DisposableStack();

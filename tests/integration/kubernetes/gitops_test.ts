@@ -175,7 +175,7 @@ test("an unreadable deployment says why, keeps its containers, is exported, and 
   assert(!workloads.history.includes("-web"), workloads.history.join());
 });
 
-test("every kind says why it cannot be read, and fleetctl apply mends it", async (server) => {
+test("every kind says why it cannot be read, and fleetctl apply repairs it", async (server) => {
   await using fleet = await clusterFleet(server);
   await fleet.operator();
   const annotations = { "fleet.nationtech.io/identity": "nonsense" };

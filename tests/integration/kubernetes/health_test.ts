@@ -112,7 +112,7 @@ const SAMPLES: readonly (readonly [name: string, sample: Sample, verdicts: strin
   ["a device in a tie", stating("Device", { type: "Conflict", status: "True", reason: "PriorityTie" }), PASSES],
 ];
 
-Deno.test("kstatus waits for what is under way, and fails what needs a person", () => {
+Deno.test("kstatus waits for work in progress, and fails on states that need attention", () => {
   for (const [name, sample, verdicts] of SAMPLES) {
     assertEquals(kstatus(sample), verdicts.split(" ")[0], name);
     const known: readonly string[] = CONDITIONS_OF_KIND[sample.kind];

@@ -89,7 +89,7 @@ Deno.test("an exec plugin gets the cluster's extension", async () => {
   assertEquals(await get(await readKubeconfig([file]).finally(() => Deno.remove(file))), "Bearer t");
 });
 
-Deno.test("a certificate that the runtime refuses is named, with the way out", async () => {
+Deno.test("a certificate that the runtime refuses is named, with a remedy", async () => {
   await using server = serve();
   const client = await authority.issue({ client: "admin" });
   const der = Buffer.from(new X509Certificate(client.cert).raw);
@@ -107,7 +107,7 @@ Deno.test("a certificate that the runtime refuses is named, with the way out", a
   }
 });
 
-Deno.test("a proxy's 404 is not taken for a missing CRD", async () => {
+Deno.test("a proxy's 404 is not mistaken for a missing CRD", async () => {
   await using server = serve(() => new Response("404 page not found\n", { status: 404 }));
   const { code } = await assertRejects(() => get(server.access), FleetError, "a proxy or another server answered");
   assertEquals(code, "E_STORE_UNREACHABLE");

@@ -17,7 +17,7 @@ async function withFile(bytes: Uint8Array, run: (path: string) => Promise<void>)
 }
 
 for (const sizeBytes of [0, 1, DIGEST_CHUNK_BYTES - 1, DIGEST_CHUNK_BYTES, DIGEST_CHUNK_BYTES + 1, 3_500_000]) {
-  Deno.test(`digestFile() of ${sizeBytes} bytes`, () => {
+  Deno.test(`digestFile() digests a file of ${sizeBytes} bytes`, () => {
     const bytes = Uint8Array.from({ length: sizeBytes }, (_, index) => (index * 7) & 0xff);
     return withFile(bytes, async (path) => {
       const digest = await digestFile(osFileSystem, path, { maxBytes: sizeBytes });
@@ -29,7 +29,7 @@ for (const sizeBytes of [0, 1, DIGEST_CHUNK_BYTES - 1, DIGEST_CHUNK_BYTES, DIGES
   });
 }
 
-Deno.test("digestFile() of nothing is null", async () => {
+Deno.test("digestFile() returns null for a missing file", async () => {
   assertEquals(await digestFile(osFileSystem, "/nowhere/at/all", { maxBytes: 1 }), null);
 });
 
@@ -42,7 +42,7 @@ Deno.test("digestFile() lets other work run between its chunks", () =>
     assert(turns > 0);
   }));
 
-Deno.test("digestFile() ends with its signal", async () => {
+Deno.test("digestFile() stops on abort", async () => {
   const reason = new Error("stopping");
   const controller = new AbortController();
   let chunks = 0;

@@ -48,7 +48,7 @@ async function assertFails(call: () => Promise<unknown>, code: string): Promise<
   return error;
 }
 
-Deno.test("exchange() sends one document, half-closes, and returns the answer", async () => {
+Deno.test("exchange() sends one document, half-closes, and returns the response", async () => {
   let request = "";
   await withServer(async (connection) => {
     request = await receive(connection);
@@ -59,7 +59,7 @@ Deno.test("exchange() sends one document, half-closes, and returns the answer", 
   assertEquals(request, '{"question":"größe"}');
 });
 
-Deno.test("exchange() carries documents of the limit both ways", async () => {
+Deno.test("exchange() carries maximum-size documents both ways", async () => {
   const document = "x".repeat(SOCKET_MESSAGE_MAX_BYTES - 2);
   await withServer(async (connection) => {
     await writeAll(connection, new TextEncoder().encode(await receive(connection)));
@@ -88,7 +88,7 @@ for (const [excess, accepted] of [[-1, true], [0, true], [1, false], [100_000, f
   });
 }
 
-Deno.test("exchange() says when nobody listens", async () => {
+Deno.test("exchange() fails when nothing is listening", async () => {
   const directory = await Deno.makeTempDir({ prefix: "exchange-" });
   const path = `${directory}/server.sock`;
   await assertFails(() => exchange(path, {}, BOUNDS), "E_SOCKET_UNREACHABLE");
@@ -98,14 +98,14 @@ Deno.test("exchange() says when nobody listens", async () => {
   await Deno.remove(directory, { recursive: true });
 });
 
-Deno.test("exchange() says when the server closes without an answer", () =>
+Deno.test("exchange() fails when the server closes without a response", () =>
   withServer(async (connection) => {
     await receive(connection);
   }, async (path) => {
     await assertFails(() => exchange(path, {}, BOUNDS), "E_SOCKET_CLOSED");
   }));
 
-Deno.test("exchange() says when the answer is cut short", () =>
+Deno.test("exchange() fails when the response is truncated", () =>
   withServer(answer('{"half":'), async (path) => {
     await assertFails(() => exchange(path, {}, BOUNDS), "E_SOCKET_CLOSED");
   }));
@@ -119,7 +119,7 @@ Deno.test("exchange() returns an answer that was given before the request was re
     assertEquals(await exchange(path, "x".repeat(900_000), BOUNDS), { refused: true });
   }));
 
-Deno.test("exchange() ends at its time limit", async () => {
+Deno.test("exchange() times out at its limit", async () => {
   const { promise: over, resolve: end } = Promise.withResolvers<void>();
   const clock = new FakeClock();
   await withServer(() => over, async (path) => {

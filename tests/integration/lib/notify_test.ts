@@ -62,7 +62,7 @@ Deno.test("a notification reaches a receiver at an abstract name", async () => {
   receiver.close();
 });
 
-Deno.test("READY is sent until a receiver is there; with it goes the newest status", () =>
+Deno.test("READY is retried until a receiver exists, and carries the newest status", () =>
   inTempDir(async (directory) => {
     const path = `${directory}/notify.sock`;
     const notifier = createNotifier({ address: path });
@@ -99,7 +99,7 @@ Deno.test("an aborted READY is never sent", () =>
     receiver.close();
   }));
 
-Deno.test("best effort: nobody listening is no error", () =>
+Deno.test("a best-effort notification succeeds when nothing is listening", () =>
   inTempDir(async (directory) => {
     const notifier = createNotifier({ address: `${directory}/notify.sock` });
     await notifier.notify({ status: "alone", watchdog: true });
@@ -107,7 +107,7 @@ Deno.test("best effort: nobody listening is no error", () =>
     await notifier.notify({ ready: true });
   }));
 
-Deno.test("a supervisor that does not read holds up nobody and gets the newest status in the end", () =>
+Deno.test("a supervisor that does not read blocks nothing, and eventually gets the newest status", () =>
   inTempDir(async (directory) => {
     const clock = new FakeClock();
     const path = `${directory}/notify.sock`;
@@ -153,7 +153,7 @@ Deno.test("the receiver replaces a stale socket, sets its mode, and leaves nothi
     assertThrows(() => Deno.lstatSync(path), Deno.errors.NotFound);
   }));
 
-Deno.test("the receiver does not remove what is no socket", () =>
+Deno.test("the receiver does not remove a file that is not a socket", () =>
   inTempDir(async (directory) => {
     const path = `${directory}/file`;
     await Deno.writeTextFile(path, "precious");

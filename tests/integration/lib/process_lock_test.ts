@@ -12,7 +12,7 @@ function holder(path: string): string[] {
   return [Deno.execPath(), "run", "--quiet", "--no-check", "--allow-read", "--allow-write", HOLDER, path];
 }
 
-Deno.test("a lock is held once and can be taken again after its release", () =>
+Deno.test("a lock has one holder, and can be taken again after its release", () =>
   inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const lock = await acquireLock(path);
@@ -26,7 +26,7 @@ Deno.test("a lock is held once and can be taken again after its release", () =>
     again?.release();
   }));
 
-Deno.test("a lock file that was removed does not let a second holder in unseen", () =>
+Deno.test("removing the lock file does not silently admit a second holder", () =>
   inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const first = await acquireLock(path);
@@ -39,7 +39,7 @@ Deno.test("a lock file that was removed does not let a second holder in unseen",
     second?.release();
   }));
 
-Deno.test("a lock ends with its process, however that ends", () =>
+Deno.test("a lock is released when its process exits, for any reason", () =>
   inTempDir(async (directory) => {
     const path = `${directory}/lock`;
     const [program = "", ...args] = holder(path);
@@ -70,7 +70,7 @@ testReadOnly("a lock on a disk that went read-only is held once as well", () =>
     await reader.cancel();
   }));
 
-Deno.test("a lock in a directory that is not there is a typed error", async () => {
+Deno.test("a lock in a missing directory is a typed error", async () => {
   const error = await assertRejects(() => acquireLock("/nowhere/at/all/lock"));
   assert(isFleetError(error, "E_FS_ENOENT"));
 });

@@ -60,20 +60,20 @@ function runWithSignals(ending: string, signals: readonly [string, Deno.Signal][
   });
 }
 
-Deno.test("a program ends with the code that its work returns", async () => {
+Deno.test("a program exits with the code that its work returns", async () => {
   assertEquals(await run("ok"), { code: 0, stdout: "", stderr: "" });
   assertEquals((await run("seven")).code, 7);
 });
 
-Deno.test("the main module ends while the program works, so that the runtime gives back what loading it took", async () => {
+Deno.test("the main module finishes while the program runs, so the runtime frees its loading memory", async () => {
   assertEquals(await run("loaded"), { code: 0, stdout: "loaded\n", stderr: "" });
 });
 
-Deno.test("work that is left over does not hold a program up", async () => {
+Deno.test("leftover work does not delay a program's exit", async () => {
   assertEquals((await run("leftover")).code, 0);
 });
 
-Deno.test("a typed error is one line on standard error, or one of the log", async () => {
+Deno.test("a typed error is printed as one line, to standard error or the log", async () => {
   assertEquals(await run("fleet"), { code: 1, stdout: "", stderr: "fixture: Cannot do it: the sky fell\n" });
   const logged = await run("fleet", "log");
   assertEquals(logged.code, 1);
@@ -81,12 +81,12 @@ Deno.test("a typed error is one line on standard error, or one of the log", asyn
   assertEquals([level, message, error], ["error", "exiting after an error", "Cannot do it: the sky fell (E_SKY)"]);
 });
 
-Deno.test("what an error quotes cannot steer the terminal that shows it", async () => {
+Deno.test("text quoted in an error cannot control the terminal", async () => {
   assertEquals((await run("foreign")).stderr, "fixture: Cannot read \\u001b[2Jx\\u009b31m\n");
   assertStringIncludes((await run("foreign", "log")).stderr, "Cannot read \\u001b[2Jx\\u009b31m");
 });
 
-Deno.test("a defect is one line with its place, and code 70", async () => {
+Deno.test("a bug is reported in one line with its location, and exits with 70", async () => {
   const plain = await run("defect");
   assertEquals(plain.code, 70);
   assertStringIncludes(plain.stderr, "fixture: internal error: x is not a function at ");
@@ -96,13 +96,13 @@ Deno.test("a defect is one line with its place, and code 70", async () => {
   assertStringIncludes(logged.stack, "fixtures/program.ts");
 });
 
-Deno.test("work that waits for nothing is a defect, not an end", async () => {
+Deno.test("work that can never finish is a bug, not a clean exit", async () => {
   const { code, stderr } = await run("stuck");
   assertEquals(code, 70);
   assertStringIncludes(stderr, "fixture: internal error: deadlock: waiting with no pending work");
 });
 
-Deno.test("an error that nobody caught is one line without secrets, and code 70", async () => {
+Deno.test("an uncaught error is reported in one line without secrets, and exits with 70", async () => {
   const uncaught = await run("uncaught");
   assertEquals(uncaught.code, 70);
   assertStringIncludes(uncaught.stderr, "nobody caught this from nats://[redacted]@host");
@@ -110,7 +110,7 @@ Deno.test("an error that nobody caught is one line without secrets, and code 70"
   assertEquals(uncaught.stderr.trimEnd().split("\n").length, 1);
 });
 
-Deno.test("a rejection that nobody caught is classified like one that was", async () => {
+Deno.test("an unhandled rejection is classified like a handled one", async () => {
   assertEquals(await run("rejected"), { code: 75, stdout: "", stderr: "fixture: Cannot wait\n" });
 });
 
@@ -119,18 +119,18 @@ Deno.test("an error that is known to be harmless is dropped", async () => {
 });
 
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
-  Deno.test(`${signal} lets a daemon drain and end with 0`, async () => {
+  Deno.test(`${signal} lets a daemon drain and exit with 0`, async () => {
     const { code, stdout } = await runWithSignals("drain", [["running", signal]]);
     assertEquals([code, stdout], [0, `running\ndrained: Stopped by ${signal}\n`]);
   });
 }
 
-Deno.test("a command that a signal interrupts ends silently with 128 and its number", async () => {
+Deno.test("a command interrupted by a signal exits silently with 128 plus its number", async () => {
   const interrupted = await runWithSignals("interrupted", [["running", "SIGTERM"]]);
   assertEquals(interrupted, { code: 143, stdout: "running\n", stderr: "" });
 });
 
-Deno.test("a second SIGINT ends at once, a second SIGTERM does not", async () => {
+Deno.test("a second SIGINT exits at once, but a second SIGTERM does not", async () => {
   const { code } = await runWithSignals("stubborn", [["running", "SIGINT"], ["still running", "SIGINT"]]);
   assertEquals(code, 130);
   await withChild("stubborn", async (child) => {
@@ -146,7 +146,7 @@ Deno.test("a second SIGINT ends at once, a second SIGTERM does not", async () =>
   });
 });
 
-Deno.test("a reader that has seen enough ends a command quietly", () =>
+Deno.test("a command exits quietly when its output pipe is closed", () =>
   withChild("pipe", async (child) => {
     const reader = child.stdout.getReader();
     await reader.read();

@@ -51,7 +51,7 @@ function tamperingWith(server: NatsServer, address: string): PeerBehaviour {
   };
 }
 
-Deno.test("a host that was named before TLS gets no connection where TLS is required", async () => {
+Deno.test("a host announced before TLS is not used when TLS is required", async () => {
   await using tls = await startTlsNatsServer();
   const stranger = startStranger();
   const tampering = startFakePeer(tamperingWith(tls.server, stranger.address));
@@ -63,7 +63,7 @@ Deno.test("a host that was named before TLS gets no connection where TLS is requ
   await stranger.stop();
 });
 
-Deno.test("a message that was slipped in before TLS is discarded", async () => {
+Deno.test("a message injected before TLS is discarded", async () => {
   await using tls = await startTlsNatsServer();
   const tampering = startFakePeer(tamperingWith(tls.server, "192.0.2.1:4222"));
   const port = Number(new URL(tampering.url).port);
@@ -79,7 +79,7 @@ Deno.test("a message that was slipped in before TLS is discarded", async () => {
   await tampering.stop();
 });
 
-Deno.test("a host that a server names is used to reconnect where the configuration has no TLS", async () => {
+Deno.test("an announced host is used to reconnect when TLS is not configured", async () => {
   const stranger = startStranger();
   const server = startFakePeer(greetingWith({ connect_urls: [stranger.address] }));
   const bus = await connectBus(testBusOptions(server));

@@ -61,7 +61,7 @@ async function deleteConsumers(admin: TestBus): Promise<void> {
   }
 }
 
-faultTest("the server is killed in the middle of a snapshot: an error, never a part", {}, async (world) => {
+faultTest("a snapshot fails, and is never partial, if the server is killed midway", {}, async (world) => {
   const { server, bus, bucket } = world;
   await fill(bucket, 20_000, 1_000);
   for (const killAfter of [1, 100, 5_000]) {
@@ -82,7 +82,7 @@ faultTest("the server is killed in the middle of a snapshot: an error, never a p
 });
 
 faultTest(
-  "the server freezes in the middle of a snapshot: an error after the stall time",
+  "a snapshot fails after the stall timeout if the server freezes midway",
   { snapshotStallMs: 300 },
   async ({ server, bucket }) => {
     await fill(bucket, 20_000, 1_000);
@@ -99,7 +99,7 @@ faultTest(
   },
 );
 
-faultTest("a consumer that is deleted under a snapshot: an error", { snapshotStallMs: 600 }, async (world) => {
+faultTest("a snapshot fails if its consumer is deleted", { snapshotStallMs: 600 }, async (world) => {
   const { server, bus, bucket } = world;
   await fill(bucket, 60_000, 1_000);
   const admin = await openTestBus(server);
@@ -117,7 +117,7 @@ faultTest("a consumer that is deleted under a snapshot: an error", { snapshotSta
   assert(bus.connected);
 });
 
-faultTest("the server is killed among writes: each is done, not done, or unknown, and says so", {}, async (world) => {
+faultTest("each write reports done, not done or unknown when the server is killed", {}, async (world) => {
   const { server, bus, bucket } = world;
   for (let round = 0; round < 5; round++) {
     const outcomes = new Map<string, string>();
@@ -147,7 +147,7 @@ faultTest("the server is killed among writes: each is done, not done, or unknown
 });
 
 faultTest(
-  "a write to a frozen server has an unknown outcome; reading again settles it",
+  "a write to a frozen server has an unknown outcome, which a reread settles",
   { requestTimeoutMs: 300 },
   async ({ server, bucket }) => {
     await server.pause();
@@ -162,7 +162,7 @@ faultTest(
 );
 
 faultTest(
-  "a server that is frozen for longer than the pings: the bus reconnects, and a watch misses nothing",
+  "the bus reconnects after a freeze that outlasts its pings, and a watch misses nothing",
   { pingIntervalMs: 100, maxPingsOut: 2 },
   async ({ server, bus, bucket }) => {
     const seen: BusStatus["kind"][] = [];
@@ -180,7 +180,7 @@ faultTest(
   },
 );
 
-faultTest("a watch loses nothing over many kills of the server", {}, async ({ server, bus, bucket }) => {
+faultTest("a watch loses nothing when the server is killed repeatedly", {}, async ({ server, bus, bucket }) => {
   const newest = new Map<string, number>();
   const abort = new AbortController();
   const problems: string[] = [];
@@ -211,7 +211,7 @@ faultTest("a watch loses nothing over many kills of the server", {}, async ({ se
   assertEquals(problems, []);
 });
 
-faultTest("a watch whose consumer the server lost begins again", {}, async ({ server, bucket }) => {
+faultTest("a watch restarts when the server loses its consumer", {}, async ({ server, bucket }) => {
   await bucket.put("a", bytes("1"));
   const watch = new WatchTaker(bucket, ">");
   assertEquals(await watch.take(2), ["a=1@1", "current"]);
@@ -227,7 +227,7 @@ faultTest("a watch whose consumer the server lost begins again", {}, async ({ se
 const PATIENT = { watchHeartbeatMs: 10_000 };
 
 faultTest(
-  "a slow taker of a watch is waited for by the server, and gets everything in order",
+  "a slow watch reader gets backpressure, and receives everything in order",
   PATIENT,
   async (world) => {
     const { bucket } = world;
@@ -247,7 +247,7 @@ faultTest(
   },
 );
 
-faultTest("heartbeats are gone with a restart of the server, until the bucket is made again", {}, async (world) => {
+faultTest("heartbeats are lost when the server restarts, until the bucket is recreated", {}, async (world) => {
   const { server, bus } = world;
   const heartbeats = await bus.bucket(BUCKETS.deviceHeartbeat);
   await heartbeats.put("a", bytes("1"));
@@ -265,7 +265,7 @@ faultTest("heartbeats are gone with a restart of the server, until the bucket is
   await watch.end();
 });
 
-Deno.test("a value that is larger than the server takes is refused, and nothing is lost", async () => {
+Deno.test("a value above the server's limit is rejected, and nothing is lost", async () => {
   const server = await startNatsServer({ config: "max_payload: 4096" });
   const bus = await openTestBus(server);
   await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
@@ -278,7 +278,7 @@ Deno.test("a value that is larger than the server takes is refused, and nothing 
   await server.stop();
 });
 
-faultTest("two operators that make the buckets at once agree", {}, async ({ server, bus }) => {
+faultTest("two operators that create the buckets concurrently agree", {}, async ({ server, bus }) => {
   const other = await openTestBus(server);
   for (const name of Object.values(BUCKETS) as BucketName[]) {
     await bus.deleteBucket(name);
@@ -289,7 +289,7 @@ faultTest("two operators that make the buckets at once agree", {}, async ({ serv
   await other.close();
 });
 
-faultTest("closing the bus in the middle of everything ends everything", {}, async ({ bus, bucket }) => {
+faultTest("closing the bus ends every operation in progress", {}, async ({ bus, bucket }) => {
   await fill(bucket, 20_000, 1_000);
   const watch = new WatchTaker(bucket, ">");
   await watch.next();

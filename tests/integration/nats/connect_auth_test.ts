@@ -40,7 +40,7 @@ async function withSecret(content: string, body: (file: string) => Promise<void>
 
 const REFUSED = "nats E_BUS_AUTH";
 
-Deno.test("user and password, given or from a file", async () => {
+Deno.test("connectBus() logs in with a user and password, inline or from a file", async () => {
   await withServer(usersConfig([{ user: "device-1", password: " pass word " }]), async (outcome) => {
     const login = (password: BusAuth & { kind: "password" }) => outcome(password);
     const user = "device-1";
@@ -55,7 +55,7 @@ Deno.test("user and password, given or from a file", async () => {
   });
 });
 
-Deno.test("a token, given or from a file", async () => {
+Deno.test("connectBus() logs in with a token, inline or from a file", async () => {
   await withServer('authorization: { token: "t0ken" }', async (outcome) => {
     assertEquals(await outcome({ kind: "token", token: { value: "t0ken" } }), "connected");
     assertEquals(await outcome({ kind: "token", token: { value: "t0ken " } }), REFUSED);
@@ -84,7 +84,7 @@ ${seed}
 `;
 }
 
-Deno.test("a credentials file, good, of another key, and broken in every way", async () => {
+Deno.test("connectBus() accepts a valid credentials file, and rejects a mismatched or malformed one", async () => {
   const [pair, stranger] = [nkeys.createUser(), nkeys.createUser()];
   const seedOf = (keyPair: typeof pair) => new TextDecoder().decode(keyPair.getSeed());
   const users = `authorization: { users: [{ nkey: "${pair.getPublicKey()}" }] }`;
@@ -110,7 +110,7 @@ Deno.test("a credentials file, good, of another key, and broken in every way", a
   });
 });
 
-Deno.test("a secret file up to its limit; a larger or missing one is a failure of the login", async () => {
+Deno.test("a secret file is read up to its limit, and a larger or missing one fails the login", async () => {
   const pair = nkeys.createUser();
   const content = credentialsFile(new TextDecoder().decode(pair.getSeed()));
   await withServer(`authorization: { users: [{ nkey: "${pair.getPublicKey()}" }] }`, async (outcome) => {
@@ -124,7 +124,7 @@ Deno.test("a secret file up to its limit; a larger or missing one is a failure o
   });
 });
 
-Deno.test("a server that closes instead of answering a login is a failure at once", async () => {
+Deno.test("a login fails at once if the server closes instead of answering", async () => {
   await withServer(usersConfig([{ user: "u", password: "p" }]), async (outcome) => {
     const startMs = performance.now();
     // Longer than the server's line of control.
@@ -134,7 +134,7 @@ Deno.test("a server that closes instead of answering a login is a failure at onc
   });
 });
 
-Deno.test("a secret is read again for each login, and a login that is refused for long does not end the bus", async () => {
+Deno.test("a secret is reread for each login, and prolonged refusals do not close the bus", async () => {
   const user = (password: string) => usersConfig([{ user: "device-1", password }]);
   await withSecret("first", async (file) => {
     const server = await startNatsServer({ jetStream: false, config: user("first") });
@@ -164,7 +164,7 @@ Deno.test("a secret is read again for each login, and a login that is refused fo
   });
 });
 
-Deno.test("an idle bus that is being refused can be closed", async () => {
+Deno.test("an idle bus can be closed while its logins are refused", async () => {
   const server = await startNatsServer({ jetStream: false, config: usersConfig([{ user: "u", password: "p" }]) });
   const auth: BusAuth = { kind: "password", user: "u", password: { value: "p" } };
   const bus = await connectBus(testBusOptions(server, { auth }));

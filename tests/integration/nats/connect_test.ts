@@ -26,17 +26,17 @@ async function withPeer(peer: FakePeer, body: (options: BusOptions) => Promise<v
   }
 }
 
-Deno.test("connectBus() names the step that failed: the name", async () => {
+Deno.test("connectBus() names the failed step when the hostname does not resolve", async () => {
   assertEquals(await failure(testBusOptions({ url: "nats://no-such-host.invalid:4222" })), "dns E_BUS_UNREACHABLE");
 });
 
-Deno.test("connectBus() names the step that failed: the network", async () => {
+Deno.test("connectBus() names the failed step when the network connection fails", async () => {
   const peer = startFakePeer(saying(""));
   await peer.stop();
   assertEquals(await failure(testBusOptions(peer)), "network E_BUS_UNREACHABLE");
 });
 
-Deno.test("connectBus() names the step that failed: no NATS server, a silent one, one that hangs up", async () => {
+Deno.test("connectBus() names the failed step when the peer is not NATS, is silent or hangs up", async () => {
   await withPeer(startFakePeer(saying("SSH-2.0-OpenSSH_9.2\r\n")), async (options) => {
     assertEquals(await failure(options), "nats E_BUS_UNREACHABLE");
   });
@@ -54,7 +54,7 @@ Deno.test("connectBus() names the step that failed: no NATS server, a silent one
   });
 });
 
-Deno.test("connectBus() takes a greeting up to its limit, and no longer one", async () => {
+Deno.test("connectBus() accepts a greeting up to its size limit", async () => {
   const overhead = JSON.stringify({
     server_id: "x",
     version: "2.10.0",
@@ -81,7 +81,7 @@ Deno.test("connectBus() refuses a server older than 2.10", async () => {
   }
 });
 
-Deno.test("connectBus() tries every server, and reports the one that came furthest", async () => {
+Deno.test("connectBus() tries every server, and reports the one that got furthest", async () => {
   const server = await startNatsServer({ jetStream: false, config: 'authorization: { token: "right" }' });
   const dead = startFakePeer(saying(""));
   await dead.stop();
@@ -100,7 +100,7 @@ Deno.test("connectBus() tries every server, and reports the one that came furthe
   await server.stop();
 });
 
-Deno.test("connectBus() reaches a name and an IPv4 address", async () => {
+Deno.test("connectBus() reaches a hostname and an IPv4 address", async () => {
   await withPeer(startFakePeer(greetingWith({})), async (options) => {
     const port = new URL(options.servers[0] ?? "").port;
     for (const host of ["localhost", "127.0.0.1"]) {
@@ -132,7 +132,7 @@ Deno.test({
   },
 });
 
-Deno.test("connectBus() ends with its signal, at every step, and leaves nothing open", async () => {
+Deno.test("connectBus() stops on abort at every step, and leaves nothing open", async () => {
   await withPeer(startFakePeer(saying("")), async (options) => {
     const slow = { ...options, bounds: { ...options.bounds, connectTimeoutMs: 60_000 } };
     const abort = new AbortController();
@@ -168,7 +168,7 @@ Deno.test("connectBus() refuses invalid options without revealing a password in 
   }
 });
 
-Deno.test("300 refused logins are 300 errors, and none of them ends the process", async () => {
+Deno.test("300 refused logins give 300 errors, and none of them ends the process", async () => {
   // Through `node:net` of this runtime, 80 of 300 ended in an uncaught ECONNRESET.
   const server = await startNatsServer({ jetStream: false, config: 'authorization: { token: "right" }' });
   const options = testBusOptions(server, { auth: { kind: "token", token: { value: "wrong" } } });
@@ -178,7 +178,7 @@ Deno.test("300 refused logins are 300 errors, and none of them ends the process"
   await server.stop();
 });
 
-Deno.test("connectBusWithin() tries until the server is there, and reports each failed attempt", async () => {
+Deno.test("connectBusWithin() retries until the server is up, and reports each failed attempt", async () => {
   const first = await startNatsServer({ jetStream: false });
   const { port } = first;
   await first.stop();
@@ -224,7 +224,7 @@ Deno.test("connectBusWithin() cuts the last attempt short at the end of its wind
   await peer.stop();
 });
 
-Deno.test("connectBusWithin() ends with its signal in the middle of a pause", async () => {
+Deno.test("connectBusWithin() stops on abort during a pause", async () => {
   const peer = startFakePeer(saying(""));
   await peer.stop();
   const abort = new AbortController();
@@ -237,7 +237,7 @@ Deno.test("connectBusWithin() ends with its signal in the middle of a pause", as
   );
 });
 
-Deno.test("connectBusWithin() outlasts a server that refuses the login for long", async () => {
+Deno.test("connectBusWithin() outlasts a server that refuses the login for a long time", async () => {
   const user = (password: string) => usersConfig([{ user: "device", password }]);
   const server = await startNatsServer({ jetStream: false, config: user("not-yet") });
   const failed: string[] = [];

@@ -42,7 +42,7 @@ async function inWorld(issue: TlsServerOptions, body: (world: TlsWorld) => Promi
 
 const REFUSED = "tls E_BUS_UNREACHABLE";
 
-Deno.test("TLS: a name is checked against the names of the certificate", async () => {
+Deno.test("TLS: a hostname is checked against the certificate's names", async () => {
   await inWorld({ names: ["localhost"] }, async ({ options }) => {
     assertEquals(await outcome(options("localhost")), "connected");
   });
@@ -63,7 +63,7 @@ Deno.test("TLS: an IP address is checked against the addresses of the certificat
   });
 });
 
-Deno.test("TLS: a certificate that has expired, or that another authority made, is refused", async () => {
+Deno.test("TLS: an expired certificate, or one from another CA, is rejected", async () => {
   await inWorld({ expired: true }, async ({ options }) => {
     assertEquals(await outcome(options("localhost")), REFUSED);
     // Without the verification time, so that a problem that lasts is logged once.
@@ -81,7 +81,7 @@ Deno.test("TLS: a certificate that has expired, or that another authority made, 
   });
 });
 
-Deno.test("TLS: every authority of a CA file counts, however the file was put together", async () => {
+Deno.test("TLS: every CA in a CA file is trusted, however the file was assembled", async () => {
   const old = (await createTestAuthority("old")).caCert.trimEnd();
   await inWorld({}, async ({ options, caFile }) => {
     const ours = await Deno.readTextFile(caFile);
@@ -93,7 +93,7 @@ Deno.test("TLS: every authority of a CA file counts, however the file was put to
   });
 });
 
-Deno.test("TLS: the system's authorities are trusted, as they are at each connection", async () => {
+Deno.test("TLS: the system's CAs are trusted, and reread for each connection", async () => {
   await inWorld({}, async ({ caFile, directory, url }) => {
     const options = testBusOptions({ url });
     const store = `${directory}/store.pem`;
@@ -106,7 +106,7 @@ Deno.test("TLS: the system's authorities are trusted, as they are at each connec
   });
 });
 
-Deno.test("TLS: a CA file up to its limit", async () => {
+Deno.test("TLS: a CA file is read up to its limit", async () => {
   await inWorld({}, async ({ options, caFile }) => {
     const pem = await Deno.readTextFile(caFile);
     for (const [size, expected] of [[-1, "connected"], [0, "connected"], [1, REFUSED]] as const) {
@@ -116,7 +116,7 @@ Deno.test("TLS: a CA file up to its limit", async () => {
   });
 });
 
-Deno.test("TLS: a server without it is refused where it is wanted, and used where it is not", async () => {
+Deno.test("TLS: a plaintext server is refused if TLS is required, and used otherwise", async () => {
   const peer = startFakePeer(greetingWith({}));
   const port = new URL(peer.url).port;
   assertEquals(await outcome(testBusOptions({ url: `tls://127.0.0.1:${port}` })), REFUSED);
@@ -125,7 +125,7 @@ Deno.test("TLS: a server without it is refused where it is wanted, and used wher
   await peer.stop();
 });
 
-Deno.test("TLS: a server that has it is asked for it, and its certificate counts, also by a nats:// URL", async () => {
+Deno.test("TLS: a server that offers TLS is verified and uses it, even with a nats:// URL", async () => {
   await inWorld({ names: ["localhost"] }, async ({ server }) => {
     assertEquals(await outcome(testBusOptions({ url: `nats://localhost:${server.port}` })), REFUSED);
   });
@@ -145,7 +145,7 @@ Deno.test("TLS: the CA bundle is read again for each connection", async () => {
   });
 });
 
-Deno.test("TLS: a peer that breaks off in the handshake is a failure of that step", async () => {
+Deno.test("TLS: a peer that disconnects during the handshake fails that step", async () => {
   const peer = startFakePeer(async (conn) => {
     await conn.write(new TextEncoder().encode('INFO {"server_id":"x","version":"2.10.0","tls_required":true}\r\n'));
     await conn.read(new Uint8Array(4_096));

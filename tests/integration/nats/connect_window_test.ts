@@ -65,7 +65,7 @@ Deno.test("connectBusWithin() finds a server that is back at the end of its wind
   await server.stop();
 });
 
-Deno.test("connectBusWithin() ends with what was wrong, not with an attempt that the end of its window cut short", async () => {
+Deno.test("connectBusWithin() reports the real error, not the attempt that its deadline cut short", async () => {
   const users = usersConfig([{ user: "device-1", password: "right" }]);
   const server = await startNatsServer({ jetStream: false, config: users });
   const auth = { kind: "password", user: "device-1", password: { value: "wrong" } } as const;

@@ -42,7 +42,7 @@ function fleetTest(name: string, body: (fleet: TestFleet) => Promise<void>): voi
   });
 }
 
-fleetTest("with the permissions of a device, all that an agent does works", async ({ operator, b }) => {
+fleetTest("a device's permissions allow everything that an agent does", async ({ operator, b }) => {
   for (const name of [BUCKETS.deviceInfo, BUCKETS.deviceHeartbeat, BUCKETS.upgradeStatus]) {
     const bucket = await b.bucket(name);
     assertEquals(await bucket.get("b"), null);
@@ -171,7 +171,7 @@ fleetTest("known limit: from 2.11 on, a conditional write reveals the revision o
   assert(answer.includes(`wrong last sequence: ${revealed}`), answer);
 });
 
-fleetTest("a consumer that a device knows the name of cannot be taken over", async ({ plane, operator, b }) => {
+fleetTest("a device cannot take over a consumer whose name it knows", async ({ plane, operator, b }) => {
   const a = await plane.connectDevice("a", { watchHeartbeatMs: 60_000 });
   await operator.stopRepublishing(BUCKETS.desiredState);
   const watch = new WatchTaker(await a.bucket(BUCKETS.desiredState), "a.>");
@@ -234,7 +234,7 @@ async function sendWithForeignReplies(b: TestBus, api: string): Promise<void> {
   for (let round = 0; round < 3; round++) await info.get("b");
 }
 
-fleetTest("the reply subject of a request reaches nothing of another device", async ({ operator, b }) => {
+fleetTest("a request's reply subject cannot reach another device", async ({ operator, b }) => {
   const ofOthers = (lines: string[]) => lines.filter((line) => !line.startsWith("device-info/b@"));
   const before = ofOthers(await allEntries(operator));
   await sendWithForeignReplies(b, API);
@@ -243,7 +243,7 @@ fleetTest("the reply subject of a request reaches nothing of another device", as
   assertEquals(consumers.filter((name) => name.includes("reflected")), []);
 });
 
-Deno.test("within one account the same replies do harm, which is why devices have their own", async () => {
+Deno.test("the same replies do harm within one account, which is why devices have their own", async () => {
   const permissions = devicePermissions("b");
   const allow = permissions.publish.allow.map((subject) => subject.replace(API, "$JS.API"));
   const server = await startNatsServer({
@@ -267,7 +267,7 @@ Deno.test("within one account the same replies do harm, which is why devices hav
   await server.stop();
 });
 
-fleetTest("a delivery subject outside of the device's own reaches no bucket", async ({ operator, b }) => {
+fleetTest("a delivery subject outside the device's own cannot reach a bucket", async ({ operator, b }) => {
   const before = await allEntries(operator);
   for (const [index, target] of REPLY_TARGETS.entries()) {
     const name = `b_deliver${index}`;
@@ -288,7 +288,7 @@ fleetTest("a delivery subject outside of the device's own reaches no bucket", as
   assertEquals(withoutWrite(after), withoutWrite(before));
 });
 
-fleetTest("what a device reads leaves no consumer behind", async ({ operator, b }) => {
+fleetTest("a device's reads leave no consumer behind", async ({ operator, b }) => {
   for (let round = 0; round < 3; round++) await snapshotMap(await b.bucket(BUCKETS.desiredState), "b.>");
   const watch = new WatchTaker(await b.bucket(BUCKETS.upgradeIntent), "b");
   await watch.take(2);

@@ -106,7 +106,7 @@ Deno.test("ensureBuckets() says why it cannot add a bucket to an earlier operato
   await all.ensureBuckets(BUCKET_SPECS, 880, 1);
 });
 
-Deno.test("ensureBuckets() on a server without JetStream says so", async () => {
+Deno.test("ensureBuckets() reports a server without JetStream", async () => {
   const server = await startNatsServer({ jetStream: false });
   const bus = await openTestBus(server);
   const error = await assertRejects(() => bus.ensureBuckets(BUCKET_SPECS, 10, 1), FleetError);

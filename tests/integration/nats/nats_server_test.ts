@@ -39,7 +39,7 @@ Deno.test("startNatsServer() stops a frozen server", async () => {
   await server.stop();
 });
 
-Deno.test("startNatsServer() says what is wrong with a configuration", async () => {
+Deno.test("startNatsServer() explains an invalid configuration", async () => {
   const directory = await Deno.makeTempDir();
   try {
     const error = await assertRejects(() => startNatsServer({ directory, config: "no_such_block { }" }));

@@ -13,7 +13,7 @@ function device(password: string) {
   } as const;
 }
 
-Deno.test("a device paces itself by what the server shows it", async (t) => {
+Deno.test("a device paces its reconnects by what it observes", async (t) => {
   await using stack = new AsyncDisposableStack();
   const { operator, server } = stack.adopt(await openTestFleet(), (fleet) => fleet.close());
 
@@ -28,7 +28,7 @@ Deno.test("a device paces itself by what the server shows it", async (t) => {
     return ending.signal.reason.cause;
   }
 
-  await t.step("the heartbeats of others", async () => {
+  await t.step("it counts the heartbeats of other devices", async () => {
     const bus = stack.adopt(await openTestBus(server, device("a-password")), (bus) => bus.close());
     const [own, all] = [await bus.bucket(BUCKETS.deviceHeartbeat), await operator.bucket(BUCKETS.deviceHeartbeat)];
     const beat = new Uint8Array(1);
@@ -40,7 +40,7 @@ Deno.test("a device paces itself by what the server shows it", async (t) => {
 
   await t.step("a refused login", async () => assertEquals(await firstPauseMs("wrong", 15_000), 30_000));
 
-  await t.step("a stall", async () => {
+  await t.step("it notices a stall", async () => {
     await server.pause();
     stack.defer(() => server.resume());
     assertEquals(await firstPauseMs("a-password", 2_000), 60_000);

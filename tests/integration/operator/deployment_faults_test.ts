@@ -18,7 +18,7 @@ async function makeDevice(world: InProcessFleet, id: string, groups = ["edge"]):
   await world.store.create("Device", { name: id, labels: {}, spec: { groups } });
 }
 
-test("a group source that fails takes nothing from a device, and gives it nothing", async (world) => {
+test("a failing group source neither adds nor removes a device's deployments", async (world) => {
   let [names, fails]: [string[], boolean] = [["edge"], false];
   let tell: (id: string) => void = () => {};
   const groups: GroupSource = {
@@ -54,7 +54,7 @@ test("a group source that fails takes nothing from a device, and gives it nothin
 });
 
 test(
-  "a bucket that was lost is filled again, above what devices have seen, and no device removes anything",
+  "a lost bucket is refilled with higher generations, and no device removes anything",
   async (world, broker) => {
     await world.operator();
     for (const id of ["d1", "d2"]) await makeDevice(world, id);
@@ -79,7 +79,7 @@ test(
   },
 );
 
-test("a resource store that was lost removes nothing; what is applied again takes over", async (world, broker) => {
+test("a lost resource store removes nothing, and reapplied resources take over", async (world, broker) => {
   const stop = await world.operator();
   await makeDevice(world, "d1");
   await world.deployment("web");
@@ -109,7 +109,7 @@ test("a resource store that was lost removes nothing; what is applied again take
   await world.untilTold("d1", ["db 1"]);
 });
 
-test("what somebody else changes in the bucket is put right", async (world) => {
+test("foreign changes to the bucket are corrected", async (world) => {
   await world.operator();
   await makeDevice(world, "d1");
   await world.deployment("web");
@@ -154,7 +154,7 @@ async function runWithFault(nth: number, fault: "applied" | "not-applied"): Prom
 }
 
 for (const fault of ["applied", "not-applied"] as const) {
-  Deno.test(`deployments: whichever write gets no answer (${fault}), the end is the same`, async () => {
+  Deno.test(`deployments reach the same state whichever write goes unanswered (${fault})`, async () => {
     let nth = 1;
     while (await runWithFault(nth, fault) >= nth) nth++;
     assert(nth > 8, `${nth - 1} writes`);

@@ -71,7 +71,7 @@ async function killedAt(nth: number, isApplied: boolean): Promise<number> {
 
 for (const isApplied of [true, false]) {
   const when = isApplied ? "after" : "before";
-  Deno.test(`an operator that is killed ${when} any of its writes leaves nothing that a device misreads`, async () => {
+  Deno.test(`an operator that is killed ${when} any of its writes leaves no misleading state`, async () => {
     let nth = 1;
     while (await killedAt(nth, isApplied) >= nth) nth++;
     assert(nth > 10, `${nth - 1} writes`);
@@ -107,7 +107,7 @@ async function killedWhileFilling(nth: number): Promise<number> {
   return writes;
 }
 
-Deno.test("an operator that is killed while it fills an empty bucket is made up for by the next one", async () => {
+Deno.test("the next operator finishes filling an empty bucket after one is killed", async () => {
   let nth = 1;
   while (await killedWhileFilling(nth) >= nth) nth++;
   assert(nth > 6, `${nth - 1} writes`);

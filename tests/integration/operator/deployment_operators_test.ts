@@ -11,7 +11,7 @@ import { DesiredHistory } from "./desired_history.ts";
 
 const IDS = Array.from({ length: 20 }, (_, index) => `d${index}`);
 
-testOnNats("two at once tell every device what it must run, keep what stays, and come to rest", async (world) => {
+testOnNats("two operators assign every device its deployments, keep unchanged ones, and settle", async (world) => {
   const seed = freshSeed();
   const where = `seed ${seed}`;
   const churn = new DeploymentChurn(world, IDS, seed);
@@ -44,7 +44,7 @@ testOnNats("two at once tell every device what it must run, keep what stays, and
   await watching;
 });
 
-testOnNats("one that comes and goes at any moment leaves the same as one that stays", async (world) => {
+testOnNats("an operator that comes and goes leaves the same state as one that stays", async (world) => {
   const seed = freshSeed();
   const churn = new DeploymentChurn(world, IDS, seed);
   const ending = new AbortController();
@@ -65,7 +65,7 @@ testOnNats("one that comes and goes at any moment leaves the same as one that st
   await watching;
 });
 
-testOnNats("a process that is killed again and again leaves nothing that a device misreads", async (world, server) => {
+testOnNats("an operator that is killed repeatedly leaves no misleading state", async (world, server) => {
   const seed = freshSeed();
   const random = seededRandom(seed);
   const churn = new DeploymentChurn(world, IDS, seed);

@@ -51,7 +51,7 @@ testOnNats("a deployment reaches the devices that it is placed on, and is counte
 });
 
 testOnNats(
-  "failures are counted with the latest error, and a selector that is not understood places nothing",
+  "failures are counted with the latest error, and an unsupported selector places nothing",
   async (world) => {
     await world.operator();
     for (const id of ["d1", "d2"]) {
@@ -80,7 +80,7 @@ testOnNats(
   },
 );
 
-testOnNats("what changes while no operator runs is made up for at the next start", async (world) => {
+testOnNats("changes made while no operator runs are applied at the next start", async (world) => {
   const stop = await world.operator();
   for (const id of ["d1", "d2"]) {
     world.device(id);
@@ -104,7 +104,7 @@ testOnNats("what changes while no operator runs is made up for at the next start
   await waitUntil("d1", () => device.running.join() === "kept 1,new 1");
 });
 
-testOnNats("the keys of a device that is deleted and gone are deleted too", async (world) => {
+testOnNats("the keys of a deleted, offline device are deleted too", async (world) => {
   await world.operator();
   const device = world.device("d1");
   world.workloads("d1");

@@ -44,7 +44,7 @@ class ScriptedGroups implements GroupSource {
   }
 }
 
-Deno.test("a group source that fails is asked again, and takes no device from its release", () =>
+Deno.test("a failing group source is retried, and removes no device from its release", () =>
   withFleetInMemory(async (world) => {
     const groups = new ScriptedGroups();
     await world.operator({ groups });
@@ -107,7 +107,7 @@ async function runWithFault(nth: number, fault: Fault): Promise<number> {
 }
 
 for (const fault of ["applied", "not-applied"] as const) {
-  Deno.test(`whichever write gets no answer (${fault}), each attempt is written once and the end is the same`, async () => {
+  Deno.test(`each attempt is written once, with the same result, whichever write goes unanswered (${fault})`, async () => {
     let nth = 1;
     while (await runWithFault(nth, fault) >= nth) nth++;
     assert(nth > 8, `${nth - 1} writes`);
@@ -144,13 +144,13 @@ async function failUnseen(nth: number, fault: Fault): Promise<number> {
   return writes;
 }
 
-Deno.test("a failure that nobody saw is remembered before it is overwritten, whichever write gets no answer", async () => {
+Deno.test("an unobserved failure is recorded before it is overwritten, whichever write goes unanswered", async () => {
   let nth = 1;
   while (await failUnseen(nth, "not-applied") >= nth) nth++;
   assert(nth > 3, `${nth - 1} writes`);
 });
 
-Deno.test("a connection that was given up is replaced by another one", async () => {
+Deno.test("an abandoned connection is replaced", async () => {
   const broker = new MemoryBroker();
   const made: MemoryBus[] = [];
   const operator = startOperator({
@@ -174,7 +174,7 @@ Deno.test("a connection that was given up is replaced by another one", async () 
   assertEquals(made.map(({ connected }) => connected), [false, false]);
 });
 
-Deno.test("groups from the bucket authorize in the place of the resource's, and one that cannot be read holds its device", () =>
+Deno.test("groups from the bucket replace the resource's, and an unreadable entry blocks its device", () =>
   withFleetInMemory(async (world, broker) => {
     const log = createLogger({ sink: (line) => world.lines.push(line), format: "json" });
     await world.operator({ groups: new BucketGroupSource({ bus: broker.connect(), log }) });

@@ -40,7 +40,7 @@ async function passiveDevice(world: InProcessFleet, id: string): Promise<Scripte
 }
 
 testHolds(
-  "either kind keeps a release and a deployment away, fails nothing, and lets both through at its end",
+  "either kind of hold defers a release and a deployment without failures, until it ends",
   async (world, tasks) => {
     await tasks.devices(["free", "local", "remote"]);
     await change(world, "remote", { hold: holdFor() });
@@ -61,7 +61,7 @@ testHolds(
   },
 );
 
-testHolds("a waiting attempt is withdrawn, even if it was announced, and is no failure", async (world) => {
+testHolds("a waiting attempt is withdrawn, even if it was announced, and is not a failure", async (world) => {
   const device = await passiveDevice(world, "d1");
   await world.release("r");
   const withdrawn = () => waitUntil("the withdrawal", async () => await world.intent("d1") === null);
@@ -95,7 +95,7 @@ testHolds("a new task leaves the device out, but does not start without any of i
 });
 
 testHolds(
-  "a running task passes the device over until its hold ends, and withdraws an unaccepted intent",
+  "a running task skips the device until its hold ends, and withdraws an unaccepted intent",
   async (world, tasks) => {
     await tasks.devices(["d1", "d2"]);
     for (const id of ["c1", "offline"]) await passiveDevice(world, id);

@@ -16,7 +16,7 @@ function test(name: string, body: (world: InProcessFleet, broker: MemoryBroker) 
     }));
 }
 
-test("the first device info makes a device without groups, visible and placed nowhere", async (world) => {
+test("the first device info creates a visible device with no groups or placement", async (world) => {
   await world.release("stable");
   world.device("d1");
   const { metadata, spec, status } = await world.untilDevice("d1", ({ liveness }) => liveness === "Online");
@@ -25,7 +25,7 @@ test("the first device info makes a device without groups, visible and placed no
   assertEquals(await world.intent("d1"), null);
 });
 
-test("a device in the group is upgraded, and everybody can see it", async (world) => {
+test("a device in the group is upgraded, and the statuses show it", async (world) => {
   const device = world.device("d1");
   await world.groups("d1", ["edge"]);
   await world.release("stable");
@@ -42,7 +42,7 @@ test("a device in the group is upgraded, and everybody can see it", async (world
   assertEquals(device.executed.length, 1);
 });
 
-test("a failed identity is not tried again, a higher revision is", async (world) => {
+test("a failed identity is not retried until the revision is raised", async (world) => {
   let good = false;
   const device = world.device("d1", { outcome: () => good ? "complete" : "rolled-back" });
   await world.groups("d1", ["edge"]);
@@ -79,7 +79,7 @@ test("the newest release wins over one that is under way, and none runs twice", 
   await world.untilRelease("stable", { targets: 0 });
 });
 
-test("a release that is taken back does not reach a device that was away", async (world) => {
+test("a withdrawn release does not reach a device that was offline", async (world) => {
   // Switched off after it had said who it is.
   const device = new ScriptedDevice(world.bus, "d1");
   await device.publishInfo();
@@ -96,7 +96,7 @@ test("a release that is taken back does not reach a device that was away", async
   await world.untilDevice("d1", ({ upgrade }) => upgrade?.phase === "complete");
 });
 
-test("an attempt that a device has not taken is withdrawn by a pause and by leaving the group", async (world) => {
+test("an unaccepted attempt is withdrawn by a pause or by leaving the group", async (world) => {
   const device = new ScriptedDevice(world.bus, "d1");
   await device.publishInfo();
   await world.groups("d1", ["edge"]);
@@ -119,7 +119,7 @@ test("an attempt that a device has not taken is withdrawn by a pause and by leav
   assertEquals(device.executed, []);
 });
 
-test("a tie decides nothing, on the device and on both releases", async (world) => {
+test("a tie chooses no release, and shows on the device and both releases", async (world) => {
   const device = world.device("d1");
   await world.groups("d1", ["edge"]);
   await world.release("a", { priority: 3, paused: true });
@@ -139,7 +139,7 @@ test("a tie decides nothing, on the device and on both releases", async (world) 
   assertEquals(device.executed.map(({ targetVersion }) => targetVersion), ["1.2.0"]);
 });
 
-test("a paused release holds its devices, and lets them go", async (world) => {
+test("a paused release holds its devices until it is resumed", async (world) => {
   const device = world.device("d1");
   await world.release("low");
   await world.release("high", { version: "1.2.0", priority: 1, paused: true });
@@ -153,7 +153,7 @@ test("a paused release holds its devices, and lets them go", async (world) => {
   assertEquals(device.executed.map(({ targetVersion }) => targetVersion), ["1.2.0"]);
 });
 
-test("what a device lacks is a counted reason and writes no attempt", async (world) => {
+test("an ineligible device is counted by reason, and gets no attempt", async (world) => {
   world.device("arm", { arch: "aarch64" });
   world.device("old", { capabilities: ["oci"] });
   world.device("broken", { capabilities: null });
@@ -187,7 +187,7 @@ test("rollback-failed quarantines a device until it reports otherwise", async (w
   assertEquals(device.executed.map(({ targetVersion }) => targetVersion), ["1.1.0", "1.2.0"]);
 });
 
-test("a device that was reflashed after complete gets a new attempt", async (world) => {
+test("a device that was reflashed after its upgrade gets a new attempt", async (world) => {
   const device = world.device("d1");
   await world.groups("d1", ["edge"]);
   await world.release("stable");
@@ -203,7 +203,7 @@ test("a device that was reflashed after complete gets a new attempt", async (wor
   assertEquals(device.executed[0]?.releaseIdentity, device.executed[1]?.releaseIdentity);
 });
 
-test("a device that falls silent is stale; in the middle of an attempt it is lost, and online when it is back", async (world) => {
+test("a silent device is stale, or lost during an attempt, and online again when it returns", async (world) => {
   const device = world.device("d1", { outcome: () => "hang", heartbeatMs: 1_000_000 });
   await world.groups("d1", ["edge"]);
   await world.release("stable");
@@ -215,7 +215,7 @@ test("a device that falls silent is stale; in the middle of an attempt it is los
   await world.untilRelease("stable", { lost: 0, upgrading: 1 });
 });
 
-test("a heartbeat bucket that is lost makes devices unknown, never lost", async (world, broker) => {
+test("a lost heartbeat bucket makes devices unknown, never lost", async (world, broker) => {
   world.device("d1", { outcome: () => "hang", heartbeatMs: 1_000_000 });
   await world.groups("d1", ["edge"]);
   await world.release("stable");
@@ -226,7 +226,7 @@ test("a heartbeat bucket that is lost makes devices unknown, never lost", async 
   await world.untilRelease("stable", { lost: 0 });
 });
 
-test("documents that nobody can read stop nothing, are shown, and are forgotten when they can be read", async (world) => {
+test("unreadable documents block nothing, and are reported until they can be read", async (world) => {
   const device = world.device("d1");
   world.device("d2");
   await world.groups("d1", ["edge"]);
@@ -275,7 +275,7 @@ test("a release that becomes unreadable holds its devices until it is deleted", 
   );
 });
 
-test("a device that is deleted is made again without its groups", async (world) => {
+test("a deleted device is recreated without its groups", async (world) => {
   world.device("d1");
   await world.groups("d1", ["edge"]);
   await world.release("stable");
@@ -286,7 +286,7 @@ test("a device that is deleted is made again without its groups", async (world) 
   await world.untilRelease("stable", { targets: 0 });
 });
 
-test("at rest nothing is written, whatever heartbeats come", async (world) => {
+test("an idle operator writes nothing, whatever heartbeats arrive", async (world) => {
   for (let index = 0; index < 5; index++) world.device(`d${index}`);
   for (let index = 0; index < 5; index++) await world.groups(`d${index}`, ["edge"]);
   await world.release("stable");

@@ -4,7 +4,7 @@ import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { TEST_BOUNDS } from "../../../testing/operator/start_operator.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
-testOnNats("a broker that dies and comes back costs no device and no attempt", async (world, server) => {
+testOnNats("a broker restart loses no device and no attempt", async (world, server) => {
   // Long enough that a busy machine does not make a device stale by itself.
   const staleAfterMs = 4_000;
   await world.operator({ bounds: { ...TEST_BOUNDS, staleAfterMs, lostAfterMs: 2 * staleAfterMs } });

@@ -17,7 +17,7 @@ const BOUNDS = { natsReconnectMinMs: 20, natsReconnectMaxMs: 100, statusWriteInt
 const configFor = (url: string) => ({ nats: { servers: [url] }, fleetSize: 10, bounds: BOUNDS });
 const connect = (url: string) => connectAdminBus({ servers: [url], name: "process-test", auth: { kind: "none" } });
 
-Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends with 0 on SIGTERM", async () => {
+Deno.test("fleet-operator waits for NATS, creates the buckets, works, and exits with 0 on SIGTERM", async () => {
   const server = await startNatsServer();
   await server.kill9();
   try {
@@ -42,7 +42,7 @@ Deno.test("fleet-operator waits for NATS, makes the buckets, works, and ends wit
   }
 });
 
-Deno.test("fleet-operator ends with 0 on SIGTERM while it waits for NATS", async () => {
+Deno.test("fleet-operator exits with 0 on SIGTERM while it waits for NATS", async () => {
   await withConfig(configFor("nats://127.0.0.1:1"), async (path) => {
     const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     await waitUntil("the log", () => operator.stderr.includes("cannot connect to NATS yet"));
@@ -87,7 +87,7 @@ Deno.test("fleet-operator --observe prints what it would write, and writes nothi
   }
 });
 
-Deno.test("fleet-operator names every problem of its configuration and ends with 78", async () => {
+Deno.test("fleet-operator names every problem of its configuration and exits with 78", async () => {
   await withConfig({ nats: { servers: [] }, replicas: 2 }, async (path) => {
     const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
     assertEquals(await operator.end(), 78);
@@ -95,7 +95,7 @@ Deno.test("fleet-operator names every problem of its configuration and ends with
   });
 });
 
-Deno.test("fleet-operator does not start on a bucket that cannot be made right", async () => {
+Deno.test("fleet-operator does not start on a bucket that it cannot repair", async () => {
   const server = await startNatsServer();
   const bus = await connect(server.url);
   try {
@@ -112,7 +112,7 @@ Deno.test("fleet-operator does not start on a bucket that cannot be made right",
   }
 });
 
-Deno.test("fleet-operator --version and --help", async () => {
+Deno.test("fleet-operator prints its version and help", async () => {
   const version = startChild({ command: fromSource("fleet-operator", ["--version"]) });
   assertEquals([await version.end(), version.stdout, version.stderr], [
     0,

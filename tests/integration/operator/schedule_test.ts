@@ -20,7 +20,7 @@ async function dueSchedule(world: InProcessFleet, suspend = false): Promise<Task
   return await world.until("TaskSchedule", "nightly", () => true);
 }
 
-testOnNats("two operators make one run for a tick, and it outlives suspension and deletion", async (world) => {
+testOnNats("two operators create one run for a tick, and it outlives suspension and deletion", async (world) => {
   const tasks = new FleetTasks(world);
   const gate = Promise.withResolvers<void>();
   try {

@@ -73,7 +73,7 @@ async function killAtEveryWrite(
 
 for (const isApplied of [true, false]) {
   const what = isApplied ? "with it" : "before it";
-  testOnNats(`tasks: killed at every write of a run that goes well, ${what}`, async (world) => {
+  testOnNats(`tasks: a successful run survives a kill at every write, ${what}`, async (world) => {
     const tasks = new FleetTasks(world);
     try {
       const stop = await world.operator();
@@ -90,7 +90,7 @@ for (const isApplied of [true, false]) {
     }
   });
 
-  testOnNats(`tasks: killed at every write of a run whose canary fails, ${what}`, async (world) => {
+  testOnNats(`tasks: a run whose canary fails survives a kill at every write, ${what}`, async (world) => {
     const tasks = new FleetTasks(world);
     try {
       const stop = await world.operator();

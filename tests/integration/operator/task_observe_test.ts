@@ -6,7 +6,7 @@ import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 testOnNats(
-  "tasks: in observe mode what would be frozen, written and withdrawn is printed, and nothing is",
+  "tasks: observe mode prints what it would freeze, write and withdraw, and does none of it",
   async (world) => {
     const tasks = new FleetTasks(world);
     const lines: string[] = [];

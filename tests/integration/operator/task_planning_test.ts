@@ -76,7 +76,7 @@ function lateBus(bus: Bus, delay: Delay): Pick<Bus, "bucket" | "onStatus"> {
 }
 
 testPlanning(
-  "a canary that was named right before the run goes first, though no watch has told of it",
+  "a canary labeled right before the run goes first, even if the watch lags",
   async (tasks, delay) => {
     const { world } = tasks;
     await world.operator({ store: new LateStore(await world.bus.bucket(BUCKETS.resources), delay) });
@@ -90,7 +90,7 @@ testPlanning(
 );
 
 testPlanning(
-  "with groups from a bucket, a revoked device gets no intent, though no watch has told of it",
+  "with groups from a bucket, a revoked device gets no intent, even if the watch lags",
   async (tasks, delay) => {
     const { world } = tasks;
     const groupsBucket = await world.bus.bucket(BUCKETS.deviceGroups);
@@ -115,7 +115,7 @@ testPlanning(
   },
 );
 
-testPlanning("a device whose agent has just started is waited for, and is a target", async (tasks) => {
+testPlanning("a device whose agent has just started is awaited and becomes a target", async (tasks) => {
   const { world } = tasks;
   await world.operator();
   await tasks.devices(["d1"]);

@@ -58,7 +58,7 @@ testTasks("canaries go first, and the others only when every canary has sent its
   assertEquals([order.slice(0, 2).sort(), order.slice(2).sort()], [["c1", "c2"], ["d1", "d2"]]);
 });
 
-testTasks("a canary that fails fails the run at once, and what nobody has accepted is withdrawn", async (tasks) => {
+testTasks("a failed canary fails the run at once, and unaccepted intents are withdrawn", async (tasks) => {
   await tasks.world.operator();
   const gate = Promise.withResolvers<void>();
   const failing: SystemScript = {
@@ -86,7 +86,7 @@ testTasks("a canary that fails fails the run at once, and what nobody has accept
   assertEquals([after?.status?.phase, after?.status?.succeeded], ["Failed", 0]);
 });
 
-testTasks("a device that fails lets the others end first", async (tasks) => {
+testTasks("a run with a failed device ends only after the others finish", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["d1"], { outcome: () => "failed" });
   await tasks.devices(["d2", "d3"]);
@@ -95,7 +95,7 @@ testTasks("a device that fails lets the others end first", async (tasks) => {
   assertEquals([status?.reason, status?.succeeded, status?.failed], ["DevicesFailed", 2, 1]);
 });
 
-testTasks("nobody who can do it: NoTargets, with how many matched", async (tasks) => {
+testTasks("a run with no capable device fails as NoTargets, with the number that matched", async (tasks) => {
   await tasks.world.operator();
   tasks.world.device("d1", { capabilities: ["https"] });
   await tasks.world.groups("d1", ["edge"]);
@@ -111,7 +111,7 @@ testTasks("nobody who can do it: NoTargets, with how many matched", async (tasks
   assertEquals(expressions.status?.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
 });
 
-testTasks("a device that is revoked before its release fails the run, and nobody takes its place", async (tasks) => {
+testTasks("a device that is revoked before its release fails the run, and is not replaced", async (tasks) => {
   await tasks.world.operator();
   const gate = Promise.withResolvers<void>();
   await tasks.devices(["c1", "d1", "d2"], before(gate.promise), 1);
@@ -140,7 +140,7 @@ testTasks("labels that change after the freeze change nothing", async (tasks) =>
   await tasks.until("upgrade", { phase: "Complete", targets: 2, canaries: 1 });
 });
 
-testTasks("one canary of two whose updater cannot do it stops the run before anybody is released", async (tasks) => {
+testTasks("a run stops before any release if one of two canaries has an incapable updater", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["c1", "d1"], {}, 1);
   tasks.world.device("old", { capabilities: ["https"] });
@@ -152,7 +152,7 @@ testTasks("one canary of two whose updater cannot do it stops the run before any
   assertEquals(status?.lastError, "canaries that cannot be upgraded: old (UpdaterTooOld)");
 });
 
-testTasks("a group source that fails retries planning, and is never NoTargets", async (tasks) => {
+testTasks("a failing group source retries planning, and never gives NoTargets", async (tasks) => {
   let fails = true;
   const groups = {
     ...deviceSpecGroups,
@@ -172,7 +172,7 @@ testTasks("a group source that fails retries planning, and is never NoTargets", 
   await tasks.until("upgrade", { phase: "Complete", succeeded: 1 });
 });
 
-testTasks("at the deadline late and missing devices have failed, and a heartbeat is missing too", async (tasks) => {
+testTasks("late and missing devices fail at the deadline, as does one without a heartbeat", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["d1"]);
   await tasks.devices(["d2"], { outcome: () => "hang" });
@@ -221,14 +221,14 @@ testTasks("a canary that is late fails the run, and the others are never release
   assertEquals(tasks.written.map(({ deviceId }) => deviceId), ["c1"]);
 });
 
-testTasks("a run that nobody planned before its deadline fails, and freezes nothing", async (tasks) => {
+testTasks("a run that is not planned before its deadline fails, and freezes nothing", async (tasks) => {
   const { metadata: { uid } } = await tasks.create("upgrade", { deadlineSeconds: 60 }, 61_000);
   await tasks.world.operator();
   await tasks.until("upgrade", { phase: "Failed", reason: "DeadlineExceeded" });
   assertEquals(await (await tasks.world.bus.bucket(BUCKETS.taskPlan)).get(uid), null);
 });
 
-testTasks("a frozen plan that is lost fails the run, since nobody may guess its targets", async (tasks) => {
+testTasks("a lost plan fails the run, since its targets must not be guessed", async (tasks) => {
   const stop = await tasks.world.operator();
   await tasks.devices(["d1"], { outcome: () => "hang" });
   const { metadata: { uid } } = await tasks.create("upgrade");
@@ -241,7 +241,7 @@ testTasks("a frozen plan that is lost fails the run, since nobody may guess its 
   assertEquals([status?.targets, status?.released], [1, 1]);
 });
 
-testTasks("a run that is deleted is withdrawn where no device has accepted it", async (tasks) => {
+testTasks("a deleted run is withdrawn from devices that have not accepted it", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["d1"], { outcome: () => "hang" });
   await tasks.devices(["d2"], { outcome: () => "ignored" });

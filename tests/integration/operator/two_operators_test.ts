@@ -32,7 +32,7 @@ async function makeFleet(world: InProcessFleet): Promise<void> {
   await Promise.all(IDS.map((id) => world.groups(id, ["edge"])));
 }
 
-testOnNats("two write exactly one attempt per device and identity, and come to rest", async (world) => {
+testOnNats("two operators write exactly one attempt per device and identity, and settle", async (world) => {
   const ending = new AbortController();
   const written: string[] = [];
   const recording = recordIntents(world, ending.signal, written);
@@ -65,7 +65,7 @@ testOnNats("two write exactly one attempt per device and identity, and come to r
   await recording;
 });
 
-testOnNats("one that is stopped in the middle is made up for by another", async (world) => {
+testOnNats("another operator finishes the work of one that is stopped midway", async (world) => {
   const ending = new AbortController();
   const written: string[] = [];
   const recording = recordIntents(world, ending.signal, written);

@@ -106,7 +106,7 @@ podmanTest(
 );
 
 podmanTest(
-  "an image that cannot be had, a program that is not there, and their neighbour that runs",
+  "an unavailable image and a missing program do not affect their running neighbour",
   async (setting) => {
     const { desired, fixture, podman } = setting;
     await desired.write([
@@ -133,7 +133,7 @@ podmanTest(
   },
 );
 
-podmanTest("a change that does not run leaves what ran before", async ({ desired, fixture, list }) => {
+podmanTest("a change that fails to run leaves the previous container running", async ({ desired, fixture, list }) => {
   await desired.write([entryDocument(1, [app()])]);
   const agent = await fixture.startReady();
   await untilReported(fixture.operator, ["web-1 1 ready"]);
@@ -152,7 +152,7 @@ podmanTest("a change that does not run leaves what ran before", async ({ desired
   assertEquals(await agent.stop(), 0);
 });
 
-podmanTest("an agent that is asked to stop at any moment of a change leaves a container that runs", async (setting) => {
+podmanTest("an agent stopped at any moment of a change leaves a running container", async (setting) => {
   const { desired, fixture, list, podman } = setting;
   await desired.write([entryDocument(1, [app()])]);
   let agent = await fixture.startReady();
@@ -189,7 +189,7 @@ podmanTest("a drain during a pull ends soon, and the next agent continues", asyn
 });
 
 podmanTest(
-  "agents that are killed at any moment of a change leave what the next one brings to its end",
+  "the next agent finishes a change that was killed at any moment",
   async (setting) => {
     const { desired, fixture, list } = setting;
     // A replacement takes about 400 ms here; the stops are spread over that time.
@@ -217,7 +217,7 @@ podmanTest(
 );
 
 podmanTest(
-  "Podman's service that dies and comes back costs no container",
+  "a restart of Podman's service loses no container",
   async ({ desired, fixture, list, podman }) => {
     await desired.write([entryDocument(1, [app()])]);
     const agent = await fixture.startReady();

@@ -162,7 +162,7 @@ async function unknownTo(known: Readonly<Record<string, number>>, names: readonl
   return [...new Set(names)].filter((name) => !((known[name] ?? Infinity) <= Number(oldest))).sort();
 }
 
-Deno.test("the oldest supported systemd knows everything that we use at run time", async () => {
+Deno.test("the oldest supported systemd supports everything that we use at run time", async () => {
   const [updater, installer] = [await callers(), await calls()];
   const settings = [...found(updater, /["`](?:--property=)?([A-Z]\w+)=/g), ...found(installer, /--property=(\w+)=/g)];
   assert(settings.length > 10);
@@ -174,6 +174,6 @@ Deno.test("the oldest supported systemd knows everything that we use at run time
   assertEquals(await unknownTo(PROPERTIES, UNIT_PROPERTIES), []);
 });
 
-Deno.test("of the units' settings the oldest supported systemd skips two, which it would refuse at run time", async () => {
+Deno.test("the oldest supported systemd skips two unit settings, which it would reject at run time", async () => {
   assertEquals(await unknownTo(SETTINGS, await settingsInFiles()), ["ProcSubset", "ProtectProc"]);
 });

@@ -32,7 +32,7 @@ function spanMs(text: string | undefined): number {
   return Number(amount) * (unit === "min" ? 60_000 : 1_000);
 }
 
-Deno.test("the agent's unit has the seed's bounds, and starts without the updater", async () => {
+Deno.test("the agent's unit has the specified timeouts, and starts without the updater", async () => {
   const unit = await settings(AGENT);
   assertEquals(spanMs(unit.get("TimeoutStartSec")), SERVICE_START_TIMEOUT_MS);
   assertEquals(spanMs(unit.get("TimeoutStopSec")), SERVICE_STOP_TIMEOUT_MS);
@@ -46,7 +46,7 @@ Deno.test("the agent's unit has the seed's bounds, and starts without the update
   assert(!unit.has("RuntimeDirectory"));
 });
 
-Deno.test("the updater's unit owns the runtime directory, and its end ends nothing that it ordered", async () => {
+Deno.test("the updater's unit owns the runtime directory, and stopping it stops nothing that it started", async () => {
   const unit = await settings(UPDATER);
   assertEquals([unit.get("RuntimeDirectory"), unit.get("RuntimeDirectoryPreserve")], ["harmony-fleet", "yes"]);
   assertEquals([unit.get("KillMode"), unit.get("Restart"), unit.get("StartLimitIntervalSec")], [
@@ -59,7 +59,7 @@ Deno.test("the updater's unit owns the runtime directory, and its end ends nothi
   assertLessOrEqual(UPDATER_SHUTDOWN_MS, spanMs(unit.get("TimeoutStopSec")));
 });
 
-Deno.test("neither unit needs a disk that can be written in order to start", async () => {
+Deno.test("neither unit needs a writable disk to start", async () => {
   for (const name of [AGENT, UPDATER]) {
     const unit = await settings(name);
     // systemd makes folders below /tmp and /var/tmp for them, up to 252 and 245.

@@ -5,7 +5,7 @@ import {
   AgentOutput,
 } from "../../../updater/services/supervisor/agent_files.ts";
 
-Deno.test("output is kept for one start more, and bounded", async () => {
+Deno.test("output is bounded, and kept for one more start", async () => {
   const directory = await Deno.makeTempDir({ prefix: "fleet-output-" });
   const path = `${directory}/output.log`;
   const output = new AgentOutput(path);

@@ -5,7 +5,7 @@ import { spawnAgent } from "../../../updater/services/supervisor/agent_process.t
 /** Enough that some are released between their end and their exit event; before it was caught, one in twenty was. */
 const PROCESSES = 300;
 
-Deno.test("a process can be released at any moment around its end", async () => {
+Deno.test("a process can be released at any moment around its exit", async () => {
   for (let started = 0; started < PROCESSES; started++) {
     const process = await spawnAgent({ program: "/bin/true", args: [], environment: {} }, null);
     let exited = false;

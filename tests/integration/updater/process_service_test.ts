@@ -81,7 +81,7 @@ function childrenRun(root: ProcessRoot): boolean {
   return root.livingPids().length >= 5;
 }
 
-Deno.test("children that ignore everything and left the group are gone after a stop, and after a crash", () =>
+Deno.test("children that ignore signals and leave the group are killed after a stop or a crash", () =>
   withService({ bounds: { stopTimeoutMs: 300 } }, async (service, root) => {
     await root.use({ ...READY, leavesChildren: true });
     await service.start();
@@ -100,14 +100,14 @@ Deno.test("children that ignore everything and left the group are gone after a s
     assertEquals((await service.show()).active, "failed");
   }));
 
-Deno.test("READY counts from the main process only", () =>
+Deno.test("READY is accepted only from the main process", () =>
   withService({ bounds: { startTimeoutMs: 2_000 } }, async (service, root) => {
     await root.use({ ...READY, wrongMainPid: true });
     const outcome = await service.start();
     assertEquals(outcome.kind === "failed" && outcome.result, "timeout");
   }));
 
-Deno.test("what strangers and oversized datagrams say is ignored", () =>
+Deno.test("other processes' notifications and oversized datagrams are ignored", () =>
   withService({}, async (service, root) => {
     await root.use({ does: "wait" });
     const starting = service.start();
@@ -180,7 +180,7 @@ Deno.test({
   },
 });
 
-Deno.test("a link that leads nowhere fails the start as a program that cannot be executed", () =>
+Deno.test("a dangling link fails the start like a program that cannot be executed", () =>
   withService({}, async (service, root) => {
     await Deno.remove(root.paths.agentLink);
     const outcome = await service.start();
@@ -190,7 +190,7 @@ Deno.test("a link that leads nowhere fails the start as a program that cannot be
     assertStringIncludes(outcome.lastLines.join(), "fleet-agent");
   }));
 
-Deno.test("a start takes what the link selects at that moment", () =>
+Deno.test("a start runs the binary that the link selects at that moment", () =>
   withService({}, async (service, root) => {
     await root.use(READY);
     await service.start();
@@ -203,7 +203,7 @@ Deno.test("a start takes what the link selects at that moment", () =>
     assertEquals(outcome.kind === "failed" && [outcome.exitCode, outcome.lastLines], [9, ["the other"]]);
   }));
 
-Deno.test("a ready agent that falls silent is started again, one that speaks is not", () =>
+Deno.test("a ready agent is restarted if it goes silent, but not while it notifies", () =>
   withService({ bounds: { watchdogMs: 1_000, stopTimeoutMs: 2_000 } }, async (service, root) => {
     await root.use({ ...READY, watchdogEveryMs: 50 });
     await service.start();
@@ -228,7 +228,7 @@ Deno.test("an enabled service is started once, and in the background", () =>
     assertEquals((await root.startedPids()).length, 1);
   }));
 
-Deno.test("closing ends what is under way without a verdict, and leaves the agent alone", async () => {
+Deno.test("closing ends pending operations without a verdict, and leaves the agent running", async () => {
   await using root = await createProcessRoot();
   await root.use({ does: "wait" });
   const service = await openService(root);

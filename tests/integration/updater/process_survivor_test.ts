@@ -36,7 +36,7 @@ async function leaveSurvivor(root: ProcessRoot, program: ServiceProgram): Promis
   return pid;
 }
 
-Deno.test("a ready agent outlives its updater, goes on printing, and is adopted", async () => {
+Deno.test("a ready agent outlives its updater, keeps printing, and is adopted", async () => {
   await using root = await createProcessRoot();
   const pid = await leaveSurvivor(root, { ...READY, watchdogEveryMs: 10 });
   const printed = (await aliveLines(root)) + 20;
@@ -62,7 +62,7 @@ Deno.test("a ready agent outlives its updater, goes on printing, and is adopted"
   }
 });
 
-Deno.test("an adopted agent can be stopped, with all that it started", async () => {
+Deno.test("an adopted agent can be stopped, with all its descendants", async () => {
   await using root = await createProcessRoot();
   await leaveSurvivor(root, { ...READY, leavesChildren: true });
   await waitUntil("its children run", () => root.livingPids().length >= 3);
@@ -91,7 +91,7 @@ Deno.test("an agent that was not ready when its updater died is stopped before t
   }
 });
 
-Deno.test("an agent that no record knows is stopped, by a start and by a stop alike", async () => {
+Deno.test("an unrecorded agent is stopped by both a start and a stop", async () => {
   for (const action of ["start", "stop"] as const) {
     await using root = await createProcessRoot();
     const pid = await leaveSurvivor(root, READY);
@@ -110,7 +110,7 @@ Deno.test("an agent that no record knows is stopped, by a start and by a stop al
   }
 });
 
-Deno.test("a process that only has the pid of the record is left alone", async () => {
+Deno.test("an unrelated process that reuses the recorded PID is left alone", async () => {
   const stranger = new Deno.Command("sleep", { args: ["600"] }).spawn();
   try {
     const { startTicks = 0 } = processInfo(stranger.pid) ?? {};

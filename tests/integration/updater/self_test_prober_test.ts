@@ -96,7 +96,7 @@ Deno.test("each bad candidate gets its verdict", () =>
     for (const [lines, expected] of cases) assertEquals(verdict(await probe(await script(...lines))), expected);
   }));
 
-Deno.test("a self-test that does not end within its limit is killed with all that it started", () =>
+Deno.test("a self-test that exceeds its time limit is killed with all its descendants", () =>
   withWorld(async ({ directory, script, probe }) => {
     const path = await script(
       "trap '' TERM INT HUP",
@@ -121,7 +121,7 @@ Deno.test("a self-test that does not end within its limit is killed with all tha
     }
   }));
 
-Deno.test("a descendant that holds the output open does not hold the verdict", () =>
+Deno.test("a descendant that holds the output open does not delay the verdict", () =>
   withWorld(async ({ directory, script, probe }) => {
     for (const [index, start] of ["sleep 600", "setsid sleep 600"].entries()) {
       const path = await script(SAY_REPORT, `${start} & echo $! > ${directory}/holder-${index}`);
@@ -159,7 +159,7 @@ Deno.test("the candidate sees its own environment only", async () => {
   }
 });
 
-Deno.test("what cannot be executed is the candidate's fault", () =>
+Deno.test("a file that cannot be executed is the candidate's fault", () =>
   withWorld(async ({ directory, script, probe }) => {
     const foreign = new Uint8Array(64);
     foreign.set([0x7f, 0x45, 0x4c, 0x46, 2, 1, 1]);
@@ -178,7 +178,7 @@ Deno.test("what cannot be executed is the candidate's fault", () =>
     assertStringIncludes(verdict(await probe(unknown)), " version");
   }));
 
-Deno.test("a candidate that is still open for writing is waited for, and not forever", () =>
+Deno.test("a candidate that is still open for writing is awaited, but not forever", () =>
   withWorld(async ({ script, probe }) => {
     const path = await script(SAY_REPORT);
     const writer = await Deno.open(path, { write: true });

@@ -108,10 +108,10 @@ async function endsAt(limitMs: number, { hasHeader, host, clock, fetching, cance
   assertEquals(error.code, "E_FETCH_CANCELED", "it would have been taken up again");
 }
 
-Deno.test("the response's header is waited for as long as the limit of silence, and longer than for a connection", () =>
+Deno.test("the response header times out at the silence limit, which is longer than the connection's", () =>
   assertSilenceEndsAt(FETCH_STALL_TIMEOUT_MS, { kind: "stall-before-header" }));
 
-Deno.test("a connection is waited for as long as the limit", async () => {
+Deno.test("a connection times out at its limit", async () => {
   using listener = Deno.listen({ hostname: "127.0.0.1", port: 0 });
   const accepted: Deno.Conn[] = [];
   const accepting = (async () => {
@@ -142,7 +142,7 @@ Deno.test("a connection is waited for as long as the limit", async () => {
   for (const conn of accepted) conn.close();
 });
 
-Deno.test("a silent body is waited for as long as the limit", () =>
+Deno.test("a silent body times out at its limit", () =>
   assertSilenceEndsAt(FETCH_STALL_TIMEOUT_MS, {
     kind: "stall-in-body",
     bytes: new Uint8Array(100),
@@ -150,7 +150,7 @@ Deno.test("a silent body is waited for as long as the limit", () =>
     afterBytes: 0,
   }));
 
-Deno.test("the complete request has the time of the limit, whatever it does", async () => {
+Deno.test("a whole request times out at its limit, whatever its progress", async () => {
   const clock = new FakeClock();
   const bounds = { requestTimeoutMs: 2 * HTTPS_REQUEST_TIMEOUT_MS };
   const place = { shownUrl: "https://host/agent" };
@@ -196,7 +196,7 @@ async function withSocket(test: (path: string, clock: FakeClock, asked: () => nu
   }
 }
 
-Deno.test("a request is waited for as long as the limit", () =>
+Deno.test("reading a request times out at its limit", () =>
   withSocket(async (path, clock) => {
     using client = await RawClient.connect(path);
     await client.send("{");
@@ -206,7 +206,7 @@ Deno.test("a request is waited for as long as the limit", () =>
     assertEquals(codeOf(await answer.promise), "E_REQUEST_TIMEOUT");
   }));
 
-Deno.test("status and upgrade are waited for as long as their limits", () =>
+Deno.test("status and upgrade time out at their limits", () =>
   withSocket(async (path, clock, asked) => {
     const attempt = sampleAttempt();
     const cases = [
@@ -251,7 +251,7 @@ async function advanceGently<T>(clock: FakeClock, work: { readonly promise: Prom
   return await work.promise;
 }
 
-Deno.test("READY is waited for as long as the limit, and the restart after it as long as its own", () =>
+Deno.test("READY times out at its limit, and the following restart at its own", () =>
   withService(async (service, root, clock) => {
     await root.use({ does: "wait" });
     const starting = watched(service.start());
@@ -270,7 +270,7 @@ Deno.test("READY is waited for as long as the limit, and the restart after it as
     await advanceGently(clock, watched(service.stop()));
   }));
 
-Deno.test("an agent that drains is waited for as long as the limit, then killed", () =>
+Deno.test("a draining agent is killed when its limit is reached", () =>
   withService(async (service, root, clock) => {
     await root.use({ does: "ready", ignoresTerm: true });
     assertEquals((await service.start()).kind, "ready");

@@ -86,7 +86,7 @@ function heldUpgrades(): { handlers: Partial<UpdaterHandlers>; waiting: () => nu
   return { handlers: { upgrade }, waiting: () => waiting, release: () => resolve({ ok: true, state: STATE }) };
 }
 
-Deno.test("status and upgrade are answered by one document each", () => {
+Deno.test("status and upgrade each get one document in response", () => {
   const seen: unknown[] = [];
   const upgrade: UpdaterHandlers["upgrade"] = (attempt, document) => {
     seen.push(attempt, document);
@@ -100,7 +100,7 @@ Deno.test("status and upgrade are answered by one document each", () => {
   });
 });
 
-Deno.test("a refusal of the handler comes through as it is", () =>
+Deno.test("a handler's refusal is passed through unchanged", () =>
   withSocket({}, async ({ path }) => assertEquals(await rawExchange(path, UPGRADE), BUSY)));
 
 Deno.test("each bad request gets one typed refusal, and the next valid one works", () =>
@@ -180,7 +180,7 @@ Deno.test("the 33rd client is refused at once, and a handler is free again when 
     assertEquals(last && codeOf(await last.response()), "ok");
   }));
 
-Deno.test("32 clients that never finish keep nobody away for longer than the read bound", () =>
+Deno.test("32 clients that never finish block others no longer than the read timeout", () =>
   withSocket({ bounds: { readTimeoutMs: 200 } }, async ({ path }) => {
     using stack = new DisposableStack();
     for (let index = 0; index < SOCKET_HANDLERS_MAX; index++) stack.use(await RawClient.connect(path));
@@ -203,7 +203,7 @@ Deno.test("clients that wait for an upgrade leave half of the handlers for statu
   });
 });
 
-Deno.test("clients that go away at any moment do no harm", async () => {
+Deno.test("clients that disconnect at any moment do no harm", async () => {
   const held = heldUpgrades();
   await withSocket({ handlers: held.handlers }, async ({ path, logged }) => {
     (await RawClient.connect(path))[Symbol.dispose]();
@@ -223,7 +223,7 @@ Deno.test("clients that go away at any moment do no harm", async () => {
   });
 });
 
-Deno.test("answers that are late are refused, and the wait for an upgrade is ended", () => {
+Deno.test("late answers become refusals, and the wait for an upgrade is canceled", () => {
   const ended: unknown[] = [];
   const handlers: UpdaterHandlers = {
     status: () => new Promise(() => {}),
@@ -242,7 +242,7 @@ Deno.test("answers that are late are refused, and the wait for an upgrade is end
   });
 });
 
-Deno.test("a handler that fails, and one that answers too much, are internal errors of one request", () => {
+Deno.test("a failing handler or an oversized answer is an internal error of that request only", () => {
   let calls = 0;
   const status = () => {
     calls++;
@@ -259,7 +259,7 @@ Deno.test("a handler that fails, and one that answers too much, are internal err
   });
 });
 
-Deno.test("a client that does not take its response gives its handler back", async () => {
+Deno.test("a client that does not read its response releases its handler", async () => {
   const clock = new FakeClock();
   const large = { ...STATE, capabilities: ["x".repeat(SOCKET_MESSAGE_MAX_BYTES - 10_000)] };
   let calls = 0;
@@ -290,7 +290,7 @@ Deno.test("a client that does not take its response gives its handler back", asy
   });
 });
 
-Deno.test("refused clients are answered up to a limit, more are closed without a word", async () => {
+Deno.test("refused clients are answered up to a limit, and further ones are closed silently", async () => {
   const clock = new FakeClock();
   await withSocket({ clock }, async ({ path }) => {
     using stack = new DisposableStack();
@@ -305,7 +305,7 @@ Deno.test("refused clients are answered up to a limit, more are closed without a
   });
 });
 
-Deno.test("stopping answers everybody who waits and removes the socket", async () => {
+Deno.test("stopping answers every waiting client and removes the socket", async () => {
   const held = heldUpgrades();
   await withSocket({ handlers: held.handlers }, async ({ path, stop, finished }) => {
     const upgrading = rawExchange(path, UPGRADE);
@@ -320,7 +320,7 @@ Deno.test("stopping answers everybody who waits and removes the socket", async (
   });
 });
 
-Deno.test("the socket has its mode from the start, whatever the process's mask, and replaces a stale one", () => {
+Deno.test("the socket has its mode from the start, whatever the umask, and replaces a stale one", () => {
   const mask = Deno.umask();
   return withSocket({ mode: 0o660, gid: Deno.gid() ?? 0 }, async ({ path }) => {
     const info = await Deno.lstat(path);
@@ -341,7 +341,7 @@ Deno.test("the socket has its mode from the start, whatever the process's mask, 
   });
 });
 
-Deno.test("a path that is taken by a file, is too long or has no directory is an error that says so", async () => {
+Deno.test("a path that is a file, is too long or has no directory gives a clear error", async () => {
   const directory = await Deno.makeTempDir({ prefix: "fleet-socket-" });
   const handlers = IDLE;
   const log = createLogger({ sink: () => {} });

@@ -6,7 +6,7 @@ function result(journal: CutResult["found"]["journal"], end: CutResult["end"], b
   return { found: { journal, link: "1.0.0", published: null }, end, bootToReadyMs };
 }
 
-Deno.test("cutFigures() counts what was found and how it ended, and measures the starts", () => {
+Deno.test("cutFigures() counts the states found and their outcomes, and measures the starts", () => {
   assertEquals(cutFigures([]), { cuts: 0 });
   assertEquals(
     cutFigures([

@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { CUT_PHASES, delayMs, describeCut, drawCuts, type Lengths } from "./cut_plan.ts";
 
-Deno.test("drawCuts() repeats the cuts of a seed, and more of them begin with the same", () => {
+Deno.test("drawCuts() repeats a seed's cuts, and a longer run starts with the same ones", () => {
   assertEquals(drawCuts(7, 20), drawCuts(7, 20));
   assertEquals(drawCuts(7, 100).slice(0, 20), drawCuts(7, 20));
   assert(JSON.stringify(drawCuts(7, 20)) !== JSON.stringify(drawCuts(8, 20)));
@@ -26,7 +26,7 @@ const LENGTHS: Lengths = {
   phases: { preparing: 10_000, stopping: 2_000, starting: 12_000, "rolling-back": 14_000, complete: 1_000 },
 };
 
-Deno.test("delayMs() is a part of the phase, or of the transaction of that release", () => {
+Deno.test("delayMs() is a fraction of the phase, or of that release's transaction", () => {
   assertEquals(delayMs({ release: "good", phase: null, fraction: 0.5 }, LENGTHS), 20_000);
   assertEquals(delayMs({ release: "bad", phase: null, fraction: 0.5 }, LENGTHS), 30_000);
   assertEquals(delayMs({ release: "good", phase: "stopping", fraction: 0.25 }, LENGTHS), 500);

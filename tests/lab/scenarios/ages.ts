@@ -86,7 +86,7 @@ async function upgradeByNewerOperator(
 
 const oldAgent: Scenario = {
   name: "old-agent-newer-updater",
-  title: "an agent whose updater is newer upgrades, is rolled back to, and starts again, whatever the updater tells",
+  title: "an agent with a newer updater upgrades, is rolled back to, and restarts, whatever the updater reports",
   options: { updaterPrelude: NEWER_UPDATER },
   async run(lab) {
     const first = await upgradeByNewerOperator(lab, "2.0.0");
@@ -116,7 +116,7 @@ const oldAgent: Scenario = {
 
 const newAgent: Scenario = {
   name: "new-agent-older-updater",
-  title: "an agent whose updater is older passes its self-test, upgrades, and is rolled back to",
+  title: "an agent with an older updater passes its self-test, upgrades, and is rolled back to",
   options: { updaterPrelude: OLDER_UPDATER },
   async run(lab) {
     await upgradeByNewerOperator(lab, "2.0.0", NEWER_AGENT);

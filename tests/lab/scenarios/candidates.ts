@@ -9,7 +9,7 @@ import { assertEnd, type Scenario, upgradeAndBack } from "../scenario.ts";
 
 const jump: Scenario = {
   name: "jump-over-versions",
-  title: "from 1.0.0 over three versions that the device never had, back down, and up to one of those between",
+  title: "a device skips three versions from 1.0.0, downgrades, and upgrades to a skipped version",
   async run(lab) {
     const up = await lab.release({ version: "5.0.0" });
     await assertEnd(lab, up, { version: "5.0.0", phase: "complete" });
@@ -25,8 +25,7 @@ const jump: Scenario = {
 
 const crashingCandidate: Scenario = {
   name: "crash-loop-before-ready",
-  title:
-    "a candidate that crashes at every start is taken back, and systemd keeps the previous agent alive from then on",
+  title: "a candidate that crashes at every start is rolled back, and systemd keeps the previous agent alive",
   async run(lab, note) {
     const { device } = lab;
     const starts = async (version: string) =>
@@ -59,7 +58,7 @@ const crashingCandidate: Scenario = {
 
 const failingSelfTests: Scenario = {
   name: "self-test-fails",
-  title: "a self-test that fails, hangs, prints anything or tells of another version: the agent is never stopped",
+  title: "the agent is never stopped if a self-test fails, hangs, prints garbage or reports another version",
   // Long enough for a self-test that works on a busy machine.
   options: { updaterBounds: { probeTimeoutMs: 20_000 } },
   async run(lab) {
@@ -97,7 +96,7 @@ const STOP_TIMEOUT_SEC = 60;
 
 const hangingStop: Scenario = {
   name: "hanging-stop",
-  title: "an agent that hangs on its stop for more than 60 s is killed after them, and the upgrade goes on",
+  title: "an agent that hangs while stopping is killed after 60 s, and the upgrade continues",
   options: { stopTimeoutSec: STOP_TIMEOUT_SEC },
   async run(lab) {
     const { device } = lab;
@@ -119,7 +118,7 @@ const hangingStop: Scenario = {
 
 const hangingCandidate: Scenario = {
   name: "hanging-candidate",
-  title: "a candidate that is never ready and ignores its stop for more than 60 s is killed after them, and taken back",
+  title: "a candidate that is never ready and ignores its stop is killed after 60 s and rolled back",
   options: { stopTimeoutSec: STOP_TIMEOUT_SEC },
   async run(lab) {
     const { device } = lab;

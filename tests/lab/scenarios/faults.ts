@@ -39,7 +39,7 @@ function failingOnce(afterMs: number): string {
 
 const previousGone: Scenario = {
   name: "previous-gone",
-  title: "a rollback whose previous binary is gone quarantines the device, until root repairs it by the book",
+  title: "a rollback without the previous binary quarantines the device until root follows the runbook",
   async run(lab) {
     const { device, paths } = lab;
     const runbook = await readRunbook("Quarantined", lab);
@@ -87,7 +87,7 @@ async function assertQuarantined(lab: LabFleet, attempt: AgentUpgradeAttempt, ve
 
 const corruptJournal: Scenario = {
   name: "corrupt-journal",
-  title: "a corrupt journal keeps the socket closed and the agent running, until root repairs it by the book",
+  title: "a corrupt journal keeps the socket closed and the agent running, until root follows the runbook",
   async run(lab) {
     const { device, paths } = lab;
     const runbook = await readRunbook("JournalCorrupt", lab);
@@ -132,7 +132,7 @@ const IMPATIENT_AGENT = {
 
 const natsDownAtBoot: Scenario = {
   name: "nats-down-at-boot",
-  title: "without NATS at boot the agent says what it waits for, exits 75 and is started again, until NATS is there",
+  title: "without NATS at boot, the agent says what it waits for, exits 75 and restarts until NATS is up",
   options: { agentBounds: IMPATIENT_AGENT },
   async run(lab) {
     const { device } = lab;
@@ -157,7 +157,7 @@ const natsDownAtBoot: Scenario = {
 
 const hungEventLoop: Scenario = {
   name: "hung-event-loop",
-  title: "an agent whose event loop hangs is ended by the watchdog and started again",
+  title: "an agent whose event loop hangs is killed by the watchdog and restarted",
   options: { agentDropIn: "WatchdogSec=2s\n" },
   async run(lab) {
     const { device } = lab;
@@ -180,7 +180,7 @@ const CRASHES = 20;
 
 const crashLoopAfterCommit: Scenario = {
   name: "crashes-after-commit",
-  title: "a committed agent that crashes twenty times in a row stays under systemd's care, and is not rolled back",
+  title: "a committed agent that crashes twenty times in a row is restarted by systemd, not rolled back",
   options: { agentDropIn: "RestartSec=100ms\n" },
   async run(lab) {
     const { device } = lab;
@@ -201,7 +201,7 @@ const crashLoopAfterCommit: Scenario = {
 
 const agentUninstalled: Scenario = {
   name: "agent-uninstalled",
-  title: "a unit that is taken away during an upgrade is no verdict: it goes on when the unit is back",
+  title: "an upgrade waits without a verdict while the unit is missing, and continues when it is back",
   async run(lab) {
     const attempt = await catchIn(lab, "starting", "2.0.0");
     await lab.behave({});

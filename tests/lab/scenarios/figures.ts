@@ -148,7 +148,7 @@ const figures: Scenario = {
 
 const compiledFigures: Scenario = {
   name: "compiled-figures",
-  title: "the same of compiled programs, whose runtime is an older one here",
+  title: "the same figures are measured for compiled programs, whose runtime is older here",
   options: { form: "compiled" },
   run: figuresOf("compiled"),
 };

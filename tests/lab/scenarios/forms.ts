@@ -21,7 +21,7 @@ export async function assertForm(lab: LabFleet, version: string, form: BinaryFor
 
 const compiledUpgrade: Scenario = {
   name: "compiled-good-upgrade",
-  title: "a device with compiled programs takes good compiled releases, and takes a bad one back",
+  title: "a device with compiled programs installs good compiled releases, and rolls back a bad one",
   options: { form: "compiled" },
   async run(lab, note) {
     await assertForm(lab, "1.0.0", "compiled");
@@ -54,7 +54,7 @@ const compiledUpgrade: Scenario = {
 
 const formSwitch: Scenario = {
   name: "form-switch",
-  title: "from the script form to the compiled one and back, by attempts, by rollbacks and by install.sh",
+  title: "a device moves between the script and compiled forms by attempts, rollbacks and install.sh",
   async run(lab) {
     await assertForm(lab, "1.0.0", "script");
     await assertEnd(lab, await lab.release({ version: "2.0.0", form: "compiled" }), {
@@ -92,7 +92,7 @@ const formSwitch: Scenario = {
 
 const wrongArchitecture: Scenario = {
   name: "wrong-architecture",
-  title: "an attempt for another architecture, and a program of one, fail before the running agent is touched",
+  title: "an attempt or a program for another architecture fails before the running agent is touched",
   async run(lab) {
     const pid = await lab.device.property(AGENT, "MainPID");
     const own = await lab.publish({ version: "2.0.0" });

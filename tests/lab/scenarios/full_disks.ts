@@ -35,7 +35,7 @@ async function fillDisk({ device }: LabFleet): Promise<void> {
 
 const varFull: Scenario = {
   name: "var-full",
-  title: "with /var full from the switch on, upgrade and rollback still reach their ends, from the journal's reserve",
+  title: "upgrade and rollback finish from the journal's reserve when /var is full from the switch on",
   async run(lab) {
     const { device, paths } = lab;
     const slots = async () => Number(await device.sh(`ls ${paths.stateDirectory}/reserve | wc -l`));
@@ -63,7 +63,7 @@ const varFull: Scenario = {
 
 const usrFull: Scenario = {
   name: "usr-full",
-  title: "with /usr full an upgrade is deferred and says why, and goes on by itself once there is room",
+  title: "an upgrade is deferred with a reason while /usr is full, and continues once there is room",
   async run(lab) {
     const { device, paths } = lab;
     await device.sh(`ln -sf ${lab.denoCopy} ${lab.denoPath}`);
@@ -80,8 +80,7 @@ const usrFull: Scenario = {
 
 const usrFillsUp: Scenario = {
   name: "usr-fills-up",
-  title:
-    "/usr that fills up midway through a download fails the attempt, and neither the agent nor the disk is worse off",
+  title: "filling /usr during a download fails the attempt, and harms neither the agent nor the disk",
   async run(lab) {
     const { device, paths } = lab;
     const directory = paths.binariesDirectory;
@@ -110,8 +109,7 @@ const usrFillsUp: Scenario = {
 
 const readOnly: Scenario = {
   name: "disk-read-only",
-  title:
-    "on a disk that has become read-only agent and updater start, say so, and upgrade once it can be written again",
+  title: "agent and updater start on a read-only disk, report it, and upgrade once it is writable",
   async run(lab) {
     const { device } = lab;
     // As where /tmp is a folder of the disk; the log of the system would keep it from becoming read-only.

@@ -12,7 +12,7 @@ const BUSY = 4;
 
 const installRefused: Scenario = {
   name: "install-refused-in-each-phase",
-  title: "device setup is refused in each phase with one line, and the transaction goes on",
+  title: "device setup is refused in each phase with one line, and the transaction continues",
   async run(lab) {
     for (const [index, phase] of PHASES.entries()) {
       const version = `2.${index}.0`;
@@ -34,7 +34,7 @@ const installRefused: Scenario = {
 
 const brokenUpdater: Scenario = {
   name: "updater-gone-in-each-phase",
-  title: "an updater that does not start any more leaves an upgrade undone, until device setup brings one that ends it",
+  title: "an updater that no longer starts leaves an upgrade unfinished until device setup replaces it",
   async run(lab) {
     for (const [index, phase] of PHASES.entries()) {
       const attempt = await catchIn(lab, phase, `2.${index}.0`);
@@ -56,7 +56,7 @@ const brokenUpdater: Scenario = {
 
 const installAgain: Scenario = {
   name: "install-again",
-  title: "device setup again changes nothing and restarts nothing; uninstalling leaves configuration and data",
+  title: "repeating device setup changes and restarts nothing; uninstalling keeps configuration and data",
   async run(lab) {
     const { device, paths } = lab;
     await upgradeAndBack(lab, "2.0.0");

@@ -39,7 +39,7 @@ function inEveryPhase(interrupt: Interrupt): Scenario["run"] {
 const reboot: Scenario = {
   name: "reboot-in-each-phase",
   inShort: true,
-  title: "systemctl reboot in each phase is no verdict: the previous agent comes up",
+  title: "systemctl reboot in any phase gives no verdict, and the previous agent comes up",
   run: inEveryPhase(async (lab) => {
     await lab.device.shutDown("reboot");
     await lab.device.boot();
@@ -93,7 +93,7 @@ async function poweroffInSelfTest(lab: LabFleet): Promise<void> {
 
 const poweroff: Scenario = {
   name: "poweroff-in-each-phase",
-  title: "systemctl poweroff in each phase is no verdict, nor is a start that the system refuses while it is stopping",
+  title: "systemctl poweroff in any phase gives no verdict, nor does a start refused during shutdown",
   async run(lab, note) {
     const { device } = lab;
     await makeHold(lab);
@@ -115,7 +115,7 @@ const poweroff: Scenario = {
 
 const cut: Scenario = {
   name: "cut-in-each-phase",
-  title: "power is cut in each phase: the previous agent comes up",
+  title: "the previous agent comes up after a power cut in any phase",
   run: inEveryPhase(async (lab) => {
     await lab.device.cut();
     await lab.device.boot();
@@ -124,7 +124,7 @@ const cut: Scenario = {
 
 const updaterKilled: Scenario = {
   name: "updater-killed-in-each-phase",
-  title: "the updater is killed in each phase: systemd starts it again and it recovers",
+  title: "systemd restarts an updater that is killed in any phase, and it recovers",
   run: inEveryPhase(async (lab) => {
     await lab.device.sh(`systemctl kill --signal=SIGKILL --kill-who=main ${UPDATER}`);
   }),
@@ -132,7 +132,7 @@ const updaterKilled: Scenario = {
 
 const updaterRestarted: Scenario = {
   name: "updater-restarted-in-each-phase",
-  title: "the updater is restarted in each phase: its end is no verdict, and it recovers",
+  title: "an updater that is restarted in any phase recovers without a verdict",
   run: inEveryPhase(async (lab) => {
     await lab.device.sh(`systemctl restart ${UPDATER}`);
   }),
@@ -140,7 +140,7 @@ const updaterRestarted: Scenario = {
 
 const agentRestarted: Scenario = {
   name: "agent-restarted-by-hand",
-  title: "systemctl restart fleet-agent in each phase changes nothing of the outcome",
+  title: "systemctl restart fleet-agent in any phase does not change the outcome",
   async run(lab) {
     for (const [index, phase] of PHASES.entries()) {
       const version = `2.${index}.0`;
@@ -175,7 +175,7 @@ async function failingSec({ device }: LabFleet): Promise<number> {
 
 const outageAfterCut: Scenario = {
   name: "outage-after-cut-in-each-phase",
-  title: "no network for longer than every bound after a cut in each phase: never rollback-failed",
+  title: "a network outage past every timeout after a cut in any phase never ends in rollback-failed",
   // Bounds are lowered, so that the outage soon outlasts each of them.
   options: {
     startTimeoutSec: OUTAGE_START_TIMEOUT_SEC,

@@ -15,7 +15,7 @@ import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
 
 const refusedPassword: Scenario = {
   name: "install-refused-password",
-  title: "install.sh returns to the working password when NATS refuses the new one",
+  title: "install.sh restores the working password when NATS refuses the new one",
   options: { startTimeoutSec: 10 },
   async run(lab) {
     const files = () => lab.device.sh("cd /etc/harmony-fleet && sha256sum *");
@@ -71,7 +71,7 @@ const BROKEN_SOCKET = "etc/systemd/user/podman.socket.d/broken.conf";
 
 const podmanMended: Scenario = {
   name: "apt-mends-podman",
-  title: "a system upgrade that broke Podman is not confirmed, and the next one mends it while the agent restarts",
+  title: "a system upgrade that broke Podman is not confirmed, and the next one repairs it while the agent restarts",
   tools: REPOSITORY_TOOLS,
   options: {
     setupOptions: "--podman",
@@ -104,7 +104,7 @@ const podmanMended: Scenario = {
 
 const repairAfterCommit: Scenario = {
   name: "repair-after-commit",
-  title: "root brings the previous agent back when a committed one no longer starts, and the fleet sees the failure",
+  title: "root restores the previous agent when a committed one no longer starts, and the fleet sees the failure",
   async run(lab) {
     const { device } = lab;
     const attempt = await lab.release({ version: "2.0.0" });

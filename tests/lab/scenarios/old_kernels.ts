@@ -57,7 +57,7 @@ cp -a /run/boot/. /boot; rm -r /run/boot`);
 /** Old kernels go, and nothing else does. */
 export const oldKernels: Scenario = {
   name: "apt-old-kernels",
-  title: "an old kernel goes once the new one has booted, or to make room for an upgrade; whatever else is there stays",
+  title: "an old kernel is removed once the new one has booted, or to make room; nothing else is",
   options: { updaterBounds: FAST_APT },
   async run(lab) {
     const { device } = lab;

@@ -40,7 +40,7 @@ async function containerPid({ device }: LabFleet): Promise<number> {
 
 const podmanInSandbox: Scenario = {
   name: "podman-in-the-sandbox",
-  title: "the agent's sandbox reaches rootless Podman, also one that comes late, and its containers outlive an upgrade",
+  title: "the agent's sandbox reaches rootless Podman, even if it starts late, and its containers outlive an upgrade",
   async run(lab) {
     const { device } = lab;
     const uid = await device.sh("id -u fleet-agent");

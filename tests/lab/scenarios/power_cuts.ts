@@ -40,21 +40,21 @@ async function cutPower(
 
 const powerCuts: Scenario = {
   name: "power-cuts",
-  title: "power is cut at random moments of a transaction: the device boots, has its agent, and goes on",
+  title: "the device boots, runs its agent and continues after power cuts at random moments of a transaction",
   inShort: true,
   run: (lab, note) => cutPower(lab, note, { form: "script" }),
 };
 
 const compiledPowerCuts: Scenario = {
   name: "power-cuts-compiled",
-  title: "the same with compiled programs, for a tenth of the cuts",
+  title: "a device with compiled programs survives the same, for a tenth of the cuts",
   options: { form: "compiled" },
   run: (lab, note) => cutPower(lab, note, { form: "compiled", share: 0.1 }),
 };
 
 const setupCuts: Scenario = {
   name: "setup-cuts",
-  title: "power is cut during install.sh, for a twentieth of the cuts: the next run of it finishes",
+  title: "the next install.sh finishes after a power cut during one, for a twentieth of the cuts",
   async run(lab, note) {
     const { cuts, seed } = cutRequest();
     await installCuts(lab, { cuts: Math.ceil(cuts / 20), seed }, note);

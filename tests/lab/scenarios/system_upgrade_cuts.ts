@@ -130,7 +130,7 @@ async function round(apt: AptLab, cut: SystemCut, version: string): Promise<void
 /** Cuts the power at every moment of a system upgrade. */
 export const systemUpgradeCuts: Scenario = {
   name: "apt-power-cuts",
-  title: "power is cut at each moment of a system upgrade: it ends as it must, and the next run puts all in order",
+  title: "a system upgrade ends correctly after a power cut at any moment, and the next run repairs the rest",
   options: { updaterBounds: FAST_APT },
   async run(lab, note) {
     await prepare(lab);

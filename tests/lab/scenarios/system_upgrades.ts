@@ -59,7 +59,7 @@ const plainUpgrade: Scenario = {
 
 const configurationFiles: Scenario = {
   name: "apt-conffiles",
-  title: "configuration that was changed or deleted stays as it is, and one that was not gets the new content",
+  title: "changed or deleted configuration files are kept as they are, and untouched ones are updated",
   options: OPTIONS,
   async run(lab) {
     const names = ["changed", "deleted", "untouched"];
@@ -77,7 +77,7 @@ const configurationFiles: Scenario = {
 
 const heldAndRemoved: Scenario = {
   name: "apt-held-removed",
-  title: "a held package is counted and stays; a removal is done where it may be, and refused where it may not",
+  title: "a held package is counted and kept, and a removal is done only where it is allowed",
   options: OPTIONS,
   async run(lab) {
     const held = { name: "lab-held", version: "1.0" };
@@ -100,7 +100,7 @@ const heldAndRemoved: Scenario = {
 
 const interruptedBefore: Scenario = {
   name: "apt-unconfigured",
-  title: "what an earlier crash left unconfigured, or only noted, is finished, also with a changed configuration file",
+  title: "packages that an earlier crash left unconfigured or pending are finished, even with a changed conffile",
   options: OPTIONS,
   async run(lab) {
     const files = (text: string) => ({ "etc/lab-app.conf": `${text}\n` });
@@ -127,7 +127,7 @@ const interruptedBefore: Scenario = {
 
 const badRepository: Scenario = {
   name: "apt-bad-repository",
-  title: "a mirror that is down, another key, a date in the future, and altered archives each have their reason",
+  title: "a mirror that is down, a wrong key, a future date and altered archives each get their own reason",
   options: OPTIONS,
   async run(lab) {
     await withApt(lab, [APP], async (apt) => {
@@ -158,7 +158,7 @@ const HOLDER = `use Fcntl;
 
 const locked: Scenario = {
   name: "apt-locked",
-  title: "a lock that somebody holds is waited for, and told when it is held for too long",
+  title: "a held lock is awaited, and reported if it is held too long",
   options: { updaterBounds: { ...FAST_APT, aptLockTimeoutMs: 12_000 } },
   async run(lab) {
     const { device } = lab;
@@ -195,7 +195,7 @@ const locked: Scenario = {
 
 const diskFull: Scenario = {
   name: "apt-disk-full",
-  title: "too little room is found before anything begins; a disk that fills up under dpkg fails the run and is told",
+  title: "lack of space is detected up front, and a disk that fills up under dpkg fails the run with a report",
   options: OPTIONS,
   async run(lab) {
     const { device } = lab;
@@ -225,7 +225,7 @@ done; sleep 1000`;
 
 const badScripts: Scenario = {
   name: "apt-bad-scripts",
-  title: "a package whose scripts fail or hang fails the run; the next run installs the mended version, without a hand",
+  title: "a package whose scripts fail or hang fails the run; the next run installs the fixed version unattended",
   options: { updaterBounds: { ...FAST_APT, aptUpgradeTimeoutMs: 15_000 } },
   async run(lab) {
     const { device } = lab;
@@ -261,7 +261,7 @@ const badScripts: Scenario = {
 
 const restarts: Scenario = {
   name: "apt-restarts-us",
-  title: "a package that restarts the agent and the updater, or kills the updater, does not end its own upgrade",
+  title: "a package that restarts the agent and the updater, or kills the updater, does not abort its own upgrade",
   options: OPTIONS,
   async run(lab) {
     const postinst =
@@ -278,8 +278,7 @@ const restarts: Scenario = {
 
 const refusedReboot: Scenario = {
   name: "apt-reboot-refused",
-  title:
-    "an inhibitor refuses the reboot, which stays owed, and the next run does it; a user who is logged in does not",
+  title: "an inhibitor postpones the reboot to the next run, but a logged-in user does not",
   options: OPTIONS,
   async run(lab) {
     const { device } = lab;
@@ -304,7 +303,7 @@ const refusedReboot: Scenario = {
 
 const expiry: Scenario = {
   name: "apt-expiry",
-  title: "an expired intent never begins; one that waits for a clock that was never set begins once it is",
+  title: "an expired intent never starts, and one that waits for an unset clock starts once it is set",
   options: OPTIONS,
   async run(lab) {
     await withApt(lab, [APP], async (apt) => {
@@ -325,8 +324,7 @@ const expiry: Scenario = {
 
 const corruptLedger: Scenario = {
   name: "apt-corrupt-ledger",
-  title:
-    "a corrupt ledger costs no agent: system upgrades are off, are told to be, and are back once root has renewed it",
+  title: "a corrupt ledger spares the agent, and visibly disables system upgrades until root renews it",
   options: OPTIONS,
   async run(lab) {
     const { device, paths } = lab;

@@ -38,7 +38,7 @@ dpkg-deb --build stray`;
 
 const goodPackage: Scenario = {
   name: "package-takeover",
-  title: "a task run brings updater, units and Deno; package and install.sh respect each other; a purge takes nothing",
+  title: "a task run upgrades updater, units and Deno; package and install.sh coexist; a purge removes nothing in use",
   run: (lab) =>
     withPackages(lab, { runtime: RUNTIME }, async (packages) => {
       const { device } = lab;
@@ -116,7 +116,7 @@ const BROKEN: readonly (readonly [PackageChanges, string])[] = [
 
 const brokenPackages: Scenario = {
   name: "package-broken",
-  title: "after each broken package the previous updater runs and says why; tries run out; the fix takes over",
+  title: "the previous updater runs and says why after each broken package, retries run out, and the fix takes over",
   // Like the updaters from before the package.
   options: { updaterPrelude: 'if (Deno.args.includes("check")) Deno.exit(64);' },
   run: (lab) =>
@@ -173,7 +173,7 @@ async function cutAtStep(lab: LabFleet, packages: PackageLab, step: number): Pro
 
 const takeoverCuts: Scenario = {
   name: "package-cuts-takeover",
-  title: "the power fails after each write of the takeover and in its trial; the next boot completes it",
+  title: "the next boot completes a takeover after a power cut at each of its writes or in its trial",
   run: (lab, note) =>
     withPackages(lab, { runtime: RUNTIME }, async (packages) => {
       let step = 0;

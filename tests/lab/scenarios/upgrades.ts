@@ -12,7 +12,7 @@ import { assertEnd, type Scenario } from "../scenario.ts";
 const goodUpgrade: Scenario = {
   name: "good-upgrade",
   inShort: true,
-  title: "a good release is installed, and so is one three versions on",
+  title: "a good release is installed, and so is one three versions later",
   async run(lab) {
     const first = await assertEnd(lab, await lab.release({ version: "2.0.0" }), {
       version: "2.0.0",
@@ -124,7 +124,7 @@ async function openFiles(
 
 const twentyUpgrades: Scenario = {
   name: "twenty-upgrades",
-  title: "twenty upgrades in a row leave no leak of memory, files, sockets or units",
+  title: "twenty upgrades in a row leak no memory, files, sockets or units",
   options: { updaterPrelude: COLLECTING_UPDATER, updaterDropIn: "Environment=DENO_V8_FLAGS=--expose-gc\n" },
   async run(lab, note) {
     const { device, paths } = lab;

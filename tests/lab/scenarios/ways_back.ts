@@ -20,7 +20,7 @@ async function failDisk({ directory }: Device): Promise<void> {
 
 const diskFailsInSwitch: Scenario = {
   name: "disk-fails-in-a-switch",
-  title: "a disk that goes read-only in the middle of a switch leaves the previous agent, which says what is wrong",
+  title: "a disk that goes read-only during a switch leaves the previous agent running, which reports it",
   async run(lab) {
     const { device } = lab;
     const attempt = await catchIn(lab, "stopping", "2.0.0");
@@ -45,7 +45,7 @@ const diskFailsInSwitch: Scenario = {
 
 const repairWhileRollingBack: Scenario = {
   name: "repair-while-rolling-back",
-  title: "while a previous agent is never ready, device setup goes on, and root selects another binary at any time",
+  title: "device setup proceeds, and root can select another binary, while the previous agent is never ready",
   options: { startTimeoutSec: 5 },
   async run(lab) {
     const { device } = lab;

@@ -85,8 +85,7 @@ async function running(lab: LabFleet, desired: DesiredStateWriter): Promise<List
 const neverNotice: Scenario = {
   name: "workloads-never-notice",
   inShort: true,
-  title:
-    "containers run on through an upgrade, a rollback, a crash, a stop and an outage of NATS: same ids, same starts",
+  title: "containers keep their IDs and start times through an upgrade, rollback, crash, stop and NATS outage",
   options: WORKLOAD_OPTIONS,
   async run(lab) {
     const { device, fleet } = lab;
@@ -132,7 +131,7 @@ const neverNotice: Scenario = {
 
 const nothingIsRemoved: Scenario = {
   name: "workloads-without-proof",
-  title: "a snapshot cut short, an emptied bucket and one that was lost delete nothing; what is whole does",
+  title: "only a complete snapshot deletes containers, not a truncated one or an emptied or lost bucket",
   options: WORKLOAD_OPTIONS,
   async run(lab) {
     const { device, fleet } = lab;
@@ -167,7 +166,7 @@ const FIFTY = 50;
 
 const fiftyContainers: Scenario = {
   name: "fifty-containers",
-  title: "fifty containers are made in one pass, and go in one",
+  title: "fifty containers are created in one pass, and removed in one",
   options: { ...WORKLOAD_OPTIONS, agentBounds: { ...AGENT_BOUNDS, workloadResyncMs: 60_000 } },
   async run(lab, note) {
     const desired = new DesiredStateWriter(lab.fleet.bus, DEVICE_ID);
@@ -200,7 +199,7 @@ const fiftyContainers: Scenario = {
 
 const rebootWithoutNats: Scenario = {
   name: "workloads-reboot-without-nats",
-  title: "after a reboot without NATS the containers run again, and an agent that comes later touches none",
+  title: "containers restart after a reboot without NATS, and an agent that starts later leaves them alone",
   options: WORKLOAD_OPTIONS,
   async run(lab) {
     const { device, fleet } = lab;

@@ -69,7 +69,7 @@ async function codeOf(preparing: Promise<unknown>): Promise<string> {
 
 const offsetsOf = ({ fetcher }: World) => fetcher.requests.map(({ offsetBytes }) => offsetBytes);
 
-Deno.test("a transfer that broke for good is resumed by the next attempt for the same bytes", async () => {
+Deno.test("a failed transfer is resumed by the next attempt for the same artifact", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 7_000), BROKEN);
   assertEquals(await codeOf(world.prepare()), "E_FETCH_TRUNCATED");
@@ -84,7 +84,7 @@ Deno.test("a transfer that broke for good is resumed by the next attempt for the
   assertEquals(await world.fs.list(DIRECTORY), ["fleet-agent-v2.0.0"]);
 });
 
-Deno.test("a transfer that broke after its last byte is not asked for again", async () => {
+Deno.test("a transfer that broke after its last byte is not requested again", async () => {
   const world = await newWorld();
   world.serve(BYTES, BROKEN);
   await codeOf(world.prepare());
@@ -92,7 +92,7 @@ Deno.test("a transfer that broke after its last byte is not asked for again", as
   assertEquals(world.fetcher.requests.length, 1);
 });
 
-Deno.test("what was kept and is not the artifact's beginning is dropped, and the whole is fetched", async () => {
+Deno.test("a partial file that is not a prefix of the artifact is dropped, and the whole is fetched", async () => {
   for (const kept of [new Uint8Array(7_000), new Uint8Array(BYTES.length), new Uint8Array(BYTES.length + 1)]) {
     const world = await newWorld();
     await replaceFile(world.fs, PARTIAL, kept, { mode: 0o755 });
@@ -103,7 +103,7 @@ Deno.test("what was kept and is not the artifact's beginning is dropped, and the
   }
 });
 
-Deno.test("both tries together have the time of one request", async () => {
+Deno.test("both tries share the time limit of one request", async () => {
   const world = await newWorld();
   await replaceFile(world.fs, PARTIAL, new Uint8Array(7_000), { mode: 0o755 });
   world.serve();
@@ -142,7 +142,7 @@ Deno.test("an artifact that changes while it is fetched is restarted, a bounded 
 const other = (seed: number) => BYTES.map((byte) => byte ^ seed);
 const refused = (message: string) => new FleetError(message, { code: "E_FETCH_STATUS", failureClass: "policy" });
 
-Deno.test("what refuses an artifact must come twice, since one answer may be that of a proxy", async () => {
+Deno.test("a rejection must happen twice, since one answer may come from a proxy", async () => {
   const nothing = new Uint8Array(0);
   const cases:
     readonly (readonly [outcome: string, requests: number, answers: readonly [Uint8Array, FleetError?][]])[] = [
@@ -163,7 +163,7 @@ Deno.test("what refuses an artifact must come twice, since one answer may be tha
   }
 });
 
-Deno.test("a fetcher can ask whether the artifact is there, with what an earlier attempt has left", async () => {
+Deno.test("a fetcher can check whether an earlier attempt's partial file completes the artifact", async () => {
   const world = await newWorld();
   await replaceFile(world.fs, PARTIAL, BYTES.subarray(0, 7_000), { mode: 0o755 });
   const seen: (boolean | undefined)[] = [];
@@ -191,7 +191,7 @@ Deno.test("a partial file that cannot be read is dropped, and the whole is fetch
   assertEquals(offsetsOf(world), [0, 0]);
 });
 
-Deno.test("no time is left for another start after that of the request", async () => {
+Deno.test("no restart is tried once the request's time is used up", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 7_000), CHANGED);
   const inner = world.fetcher.fetch.bind(world.fetcher);
@@ -203,7 +203,7 @@ Deno.test("no time is left for another start after that of the request", async (
   assertEquals(world.fetcher.requests.length, 1);
 });
 
-Deno.test("what a power cut left of a partial file never gets into the candidate", async () => {
+Deno.test("a partial file damaged by a power cut never ends up in the candidate", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 3 * BLOCK_BYTES), BROKEN);
   await codeOf(world.prepare());
@@ -217,7 +217,7 @@ Deno.test("what a power cut left of a partial file never gets into the candidate
   assertEquals(states > 2, true, `${states} states`);
 });
 
-Deno.test("at most one partial file is kept, and none of what a rule refused", async () => {
+Deno.test("at most one partial file is kept, and none of a rejected artifact", async () => {
   const world = await newWorld();
   const other = partialPath(DIRECTORY, "0".repeat(64));
   await replaceFile(world.fs, other, new Uint8Array(9), { mode: 0o755 });
@@ -234,7 +234,7 @@ Deno.test("at most one partial file is kept, and none of what a rule refused", a
   assertEquals(await world.fs.list(DIRECTORY), []);
 });
 
-Deno.test("a partial file that cannot be kept leaves nothing, and the error of the transfer", async () => {
+Deno.test("a partial file that cannot be kept is removed, and the transfer's error is reported", async () => {
   const world = await newWorld();
   world.serve(BYTES.subarray(0, 7_000), BROKEN);
   const faulty = new FaultyFileSystem(
@@ -249,7 +249,7 @@ Deno.test("a partial file that cannot be kept leaves nothing, and the error of t
 const NEEDED_BYTES = BYTES.length + INSTALL_RESERVE_BYTES;
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`a candidate with ${NEEDED_BYTES + extra} bytes free`, async () => {
+  Deno.test(`free space for a candidate is checked at ${NEEDED_BYTES + extra} bytes`, async () => {
     const world = await newWorld();
     world.serve();
     world.fs.freeBytes = () => Promise.resolve(NEEDED_BYTES + extra);

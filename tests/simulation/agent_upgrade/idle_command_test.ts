@@ -47,7 +47,7 @@ const JOURNALED: Readonly<Record<string, [number, string]>> = {
   ],
 };
 
-Deno.test("idle: without an updater the journal decides, and is only read", () =>
+Deno.test("idle only reads the journal when no updater runs", () =>
   withSocketPath(async (socket) => {
     for (const [name, record] of Object.entries(SAMPLE_RECORDS)) {
       const fs = new MemoryFileSystem();
@@ -76,7 +76,7 @@ Deno.test("hold is set in every phase, and exits with 4 while an upgrade is unde
     }
   }));
 
-Deno.test("idle: a rollback that keeps being retried lets root proceed, and no other phase does", () =>
+Deno.test("idle lets root proceed during a rollback that keeps retrying, and in no other phase", () =>
   withSocketPath(async (socket) => {
     const codes: Record<string, number> = {};
     for (
@@ -98,7 +98,7 @@ Deno.test("idle: a rollback that keeps being retried lets root proceed, and no o
     });
   }));
 
-Deno.test("idle: without an updater a system upgrade is under way in its own boot, and over in every later one", () =>
+Deno.test("idle without an updater counts a system upgrade as active only in its own boot", () =>
   withSocketPath(async (socket) => {
     for (const [name, ledger] of Object.entries(SAMPLE_LEDGERS)) {
       const fs = new MemoryFileSystem();
@@ -110,7 +110,7 @@ Deno.test("idle: without an updater a system upgrade is under way in its own boo
     }
   }));
 
-Deno.test("idle: a corrupt journal is an error", () =>
+Deno.test("idle fails on a corrupt journal", () =>
   withSocketPath(async (socket) => {
     const fs = new MemoryFileSystem();
     const { store } = await JournalStore.open(fs, SAMPLE_PATHS);
@@ -124,7 +124,7 @@ Deno.test("idle: a corrupt journal is an error", () =>
     assertEquals(line.split("\n").length, 1);
   }));
 
-Deno.test("idle: a live updater is asked, whatever the journal says", () =>
+Deno.test("idle asks a live updater, whatever the journal says", () =>
   withSocketPath(async (socket) => {
     const updater = new FakeUpdater(socket);
     updater.start();

@@ -17,7 +17,7 @@ async function diskWith(count: number): Promise<MemoryFileSystem> {
 }
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`installedBinaries() of ${BINARIES_SHOWN_MAX + extra} binaries`, async () => {
+  Deno.test(`installedBinaries() bounds a list of ${BINARIES_SHOWN_MAX + extra} binaries`, async () => {
     const { binaries, moreBinaries } = await installedBinaries(await diskWith(BINARIES_SHOWN_MAX + extra), PATHS);
     assertEquals([binaries.length, moreBinaries], [BINARIES_SHOWN_MAX + Math.min(0, extra), Math.max(0, extra)]);
   });

@@ -120,7 +120,7 @@ for (const state of ["rolling-back", "failed (restart)", "activating (stopping)"
   }
 }
 
-Deno.test("a choice that does not get ready either is retried, and root may choose again", async () => {
+Deno.test("a selected binary that does not become ready is retried, and root may select again", async () => {
   const one = await device(SAMPLE_RECORDS["rolling-back"], false);
   (await one.machine.recover())();
   await install(one, "0.8.0", "never-ready");
@@ -132,7 +132,7 @@ Deno.test("a choice that does not get ready either is retried, and root may choo
   assertEquals((await one.select("0.9.0")).ok, true);
 });
 
-Deno.test("a choice that ends by itself leaves a device that waits for the next one", async () => {
+Deno.test("a selected binary that exits leaves the device waiting for the next selection", async () => {
   const one = await device(SAMPLE_RECORDS["rolling-back"], false);
   (await one.machine.recover())();
   await install(one, "0.8.0", "exits-1");

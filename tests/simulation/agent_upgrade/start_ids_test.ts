@@ -40,7 +40,7 @@ async function idsAfterBoot(state: string, bootId: string | undefined): Promise<
   return { ...transaction };
 }
 
-Deno.test("a status names the boot and the invocation of one and the same start", async () => {
+Deno.test("a status names the boot and the invocation of the same start", async () => {
   for (const state of ["preparing", "activating (starting)", "rolling-back", "failed (restart)"]) {
     const { bootId, invocationId } = await idsAfterBoot(state, "this boot");
     assertEquals([bootId, invocationId], ["this boot", "1".padStart(32, "0")], state);

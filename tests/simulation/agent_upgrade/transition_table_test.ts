@@ -66,7 +66,7 @@ Deno.test("the transition and recovery tables are the reviewed ones", async () =
   await assertGolden("updater_transitions.txt", render());
 });
 
-Deno.test("a previous agent that is only slow to start is tried again, and quarantines nothing", () => {
+Deno.test("a previous agent that is only slow to start is retried, without quarantine", () => {
   const record = SAMPLE_RECORDS["failed (restart)"];
   assert(record);
   const after = (result: "timeout" | "watchdog") => {

@@ -6,7 +6,7 @@ import { SAMPLE_LEDGERS } from "../../../testing/samples/ledger_samples.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
 import { SAMPLE_PATHS, SAMPLE_RECORDS } from "../../../testing/samples/upgrade_samples.ts";
 
-Deno.test("a journal that could not be read again is not written, and the one before stays", async () => {
+Deno.test("a journal that could not be read back is not written, and the previous one stays", async () => {
   const fs = new MemoryFileSystem();
   const record = SAMPLE_RECORDS["committed"];
   assert(record?.transaction);
@@ -17,7 +17,7 @@ Deno.test("a journal that could not be read again is not written, and the one be
   assertEquals((await JournalStore.open(fs, SAMPLE_PATHS)).record, record);
 });
 
-Deno.test("a ledger that could not be read again is not written, and the one before stays", async () => {
+Deno.test("a ledger that could not be read back is not written, and the previous one stays", async () => {
   const fs = new MemoryFileSystem();
   const ledger = Object.values(SAMPLE_LEDGERS).find(({ run }) => run !== null);
   assert(ledger?.run);

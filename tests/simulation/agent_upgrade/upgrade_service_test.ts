@@ -97,7 +97,7 @@ function summary(response: UpdaterResponse): string {
   return response.ok ? response.outcome?.phase ?? "no outcome" : response.error.code;
 }
 
-Deno.test("upgrade() runs an attempt once, whatever is repeated, before and after a restart", async () => {
+Deno.test("upgrade() runs a repeated attempt only once, even across a restart", async () => {
   const updater = await openUpdater();
   const attempt = attemptWith();
   assertEquals(summary(await updater.service.upgrade(attempt, attempt, NEVER)), "complete");
@@ -113,7 +113,7 @@ Deno.test("upgrade() runs an attempt once, whatever is repeated, before and afte
   assertEquals(record, updater.machine.record);
 });
 
-Deno.test("upgrade() answers every client of one attempt, refuses another as busy, and one with the UUID reused", async () => {
+Deno.test("upgrade() answers all clients of an attempt, and refuses another attempt or a reused UUID", async () => {
   const updater = await openUpdater(true);
   const attempt = attemptWith();
   const clients = [attempt, attempt, attempt].map((one) => updater.service.upgrade(one, one, NEVER));
@@ -127,7 +127,7 @@ Deno.test("upgrade() answers every client of one attempt, refuses another as bus
   assertEquals(updater.fetches(), 1);
 });
 
-Deno.test("upgrade() continues when its client goes away", async () => {
+Deno.test("upgrade() continues when its client disconnects", async () => {
   const updater = await openUpdater(true);
   const attempt = attemptWith();
   const leaving = new AbortController();
@@ -150,7 +150,7 @@ function attemptForSelected(attemptId: string): AgentUpgradeAttempt {
   });
 }
 
-Deno.test("upgrade() to the selected version completes at once for the agent that runs it, and is refused with other bytes", async () => {
+Deno.test("upgrade() to the running version completes at once, and is refused if the bytes differ", async () => {
   const updater = await openUpdater();
   const same = attemptForSelected(uuidOf(1));
   assertEquals(summary(await updater.service.upgrade(same, same, NEVER, "1.0.0")), "complete");
@@ -159,7 +159,7 @@ Deno.test("upgrade() to the selected version completes at once for the agent tha
   assertEquals([updater.fetches(), updater.process.starts.size], [0, 0]);
 });
 
-Deno.test("upgrade() to a version that is selected and does not run starts it: only READY is complete", async () => {
+Deno.test("upgrade() to a selected but stopped version starts it, and completes only on READY", async () => {
   for (const agentVersion of ["0.9.0", undefined]) {
     const updater = await openUpdater();
     await replaceFile(updater.disk, binaryPath(PATHS, "0.9.0"), agentBinary("0.9.0"), { mode: 0o755 });
@@ -174,7 +174,7 @@ Deno.test("upgrade() to a version that is selected and does not run starts it: o
   }
 });
 
-Deno.test("upgrade() to a selected version that does not start brings back the one that ran", async () => {
+Deno.test("upgrade() to a selected version that does not start restores the previous one", async () => {
   const updater = await openUpdater();
   const bytes = agentBinary("2.0.0", "exits-1");
   await replaceFile(updater.disk, binaryPath(PATHS, "2.0.0"), bytes, { mode: 0o755 });
@@ -254,7 +254,7 @@ Deno.test("upgrade() is refused while the journal's reserve is missing, and admi
   assertEquals(await store.refillReserve(), true);
 });
 
-Deno.test("the journal remembers as many attempts as its limit says: they never run again, older ones would", async () => {
+Deno.test("the journal remembers attempts up to its limit, and never reruns those", async () => {
   const updater = await openUpdater();
   const attempts = Array.from(
     { length: JOURNAL_HISTORY_MAX + 1 },

@@ -31,7 +31,7 @@ async function crashEverywhere(
 }
 
 for (const change of CHANGES) {
-  Deno.test(`${change.name}: every state after a power cut at every moment is old or new, and new at the end`, async () => {
+  Deno.test(`${change.name}: a power cut at any moment leaves the old or the new state, and finally the new`, async () => {
     const { moments, states, broken } = await crashEverywhere(change, (fs) => fs);
     report(`${change.name}: ${moments} moments, ${states} states`);
     assertEquals(broken, []);
@@ -50,7 +50,7 @@ for (const change of CHANGES) {
   });
 }
 
-Deno.test("selectLink() makes a selection durable that is there already, but in memory only", async () => {
+Deno.test("selectLink() makes an existing but unsynced selection durable", async () => {
   const [change] = CHANGES.filter(({ name }) => name === "selectLink() of a link");
   assert(change !== undefined);
   const fs = await diskBefore(change);
@@ -61,7 +61,7 @@ Deno.test("selectLink() makes a selection durable that is there already, but in 
   assertEquals((await brokenStates(fs, change, [change.after])).broken, []);
 });
 
-Deno.test("renameDurably() across directories keeps the file once it has returned, and loses no old one before", async () => {
+Deno.test("renameDurably() across directories is durable on return, and never loses the old file", async () => {
   const fs = new MemoryFileSystem();
   const write = async (path: string, text: string) => {
     const file = await fs.create(path, 0o600);
@@ -87,7 +87,7 @@ Deno.test("renameDurably() across directories keeps the file once it has returne
   for (const disk of states) assertEquals([await text(disk), await disk.list("/reserve")], ["new", []]);
 });
 
-Deno.test("makeDirectoryDurably() leaves a durable directory, also after a run that was killed at any operation", async () => {
+Deno.test("makeDirectoryDurably() leaves a durable directory, even after a run that was killed at any operation", async () => {
   for (const crash of ["before", "after"] as const) {
     let crashed = true;
     for (let at = 1; crashed; at++) {

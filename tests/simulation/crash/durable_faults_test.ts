@@ -52,7 +52,7 @@ for (const change of CHANGES) {
   }
 }
 
-Deno.test("a full disk leaves the old file, whatever fits of the new one", async () => {
+Deno.test("a full disk leaves the old file, however much of the new one fits", async () => {
   for (let freeBlocks = 0; freeBlocks < 4; freeBlocks++) {
     const fs = new MemoryFileSystem();
     await fs.makeDirectory("/d", 0o755);

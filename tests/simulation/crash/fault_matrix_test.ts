@@ -68,7 +68,7 @@ for (const scenario of SCENARIOS) {
     });
   }
 
-  Deno.test(`the disk is full from every point on, and the life continues from the reserve: ${scenario.name}`, async () => {
+  Deno.test(`the updater continues from the reserve when the disk fills up at any point: ${scenario.name}`, async () => {
     const counting = countingGate();
     await live({ ...await newDevice(scenario), scenario, send: true, gate: counting.gate });
     for (const point of counting.points) {

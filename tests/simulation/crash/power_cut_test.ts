@@ -38,7 +38,7 @@ Deno.test("a power cut at any point of an upgrade or rollback: every state of th
   assert(statesOfOneCut > 1_000);
 });
 
-Deno.test("a power cut at any point of the recovery from a kill or a cut: a seeded sample of the states is recovered from", async () => {
+Deno.test("the updater recovers from a seeded sample of power cuts during an earlier recovery", async () => {
   const seed = Number(Deno.env.get("POWER_CUT_SEED") ?? freshSeed());
   report(`power cut: seed ${seed}`);
   const random = seededRandom(seed);
@@ -111,7 +111,7 @@ async function firstIllegal(
 }
 
 for (const kind of ["file", "directory"] as const) {
-  Deno.test(`a durable replace without its ${kind} sync is found out`, async () => {
+  Deno.test(`a durable replace without its ${kind} sync is detected`, async () => {
     const [scenario] = SCENARIOS;
     assert(scenario !== undefined);
     assertEquals(await firstIllegal(scenario, (disk) => disk), undefined);

@@ -91,7 +91,7 @@ async function liveOn(scenario: Scenario, below: string, atChange: number, syncs
 
 for (const scenario of SCENARIOS) {
   for (const below of PARTS) {
-    Deno.test(`${below} goes read-only at every change, and an agent runs: ${scenario.name}`, async () => {
+    Deno.test(`an agent runs when ${below} goes read-only at any change: ${scenario.name}`, async () => {
       for (const syncs of [true, false]) {
         let atChange = 0;
         while (await liveOn(scenario, below, atChange, syncs)) atChange++;

@@ -256,7 +256,7 @@ test("a release that an earlier operator began has no canaries and no brake, unt
   await world.until("CanaryFailed");
 });
 
-test("a release meets the fleet only once it has a target and is not paused", async (world) => {
+test("a release chooses its canaries only once it has a target and is not paused", async (world) => {
   await start(world);
   await world.until("NoTargets");
   await world.apply({ paused: true });
@@ -269,7 +269,7 @@ test("a release meets the fleet only once it has a target and is not paused", as
   assertEquals(world.reached, ["c1"]);
 });
 
-test("a new version is never Ready by the counts of the old one, and a deleted release leaves no record", async (world) => {
+test("a new version is never Ready on the old one's counts, and a deleted release leaves no record", async (world) => {
   const device = await world.add("d1", { upgradeS: 5 });
   await world.apply();
   await world.operator({ latencyMs: () => 1_500 });

@@ -60,7 +60,7 @@ function service(lock: Mutex, agentSide: { active: boolean; quarantined: boolean
   return { upgrades, stored };
 }
 
-Deno.test("a system upgrade and an agent upgrade exclude one another", async () => {
+Deno.test("a system upgrade and an agent upgrade are mutually exclusive", async () => {
   const agentSide = { active: true, quarantined: false };
   const { upgrades } = service(new Mutex(), agentSide);
   const attempt = sampleSystemAttempt();
@@ -77,7 +77,7 @@ Deno.test("a system upgrade and an agent upgrade exclude one another", async () 
   assertEquals([upgrades.active, ...decisions], [true, "E_BUSY", "admit"]);
 });
 
-Deno.test("two attempts that come at the same moment: one runs, and the other is busy", async () => {
+Deno.test("of two simultaneous attempts, one runs and the other is refused as busy", async () => {
   const { upgrades, stored } = service(new Mutex(), { active: false, quarantined: false });
   const attempts = [1, 2].map((index) => sampleSystemAttempt({ attemptId: runUid(index) }));
   const answers = await Promise.all(attempts.map((attempt) => upgrades.request(attempt, attempt)));
@@ -85,7 +85,7 @@ Deno.test("two attempts that come at the same moment: one runs, and the other is
   assertEquals(stored.length, 1);
 });
 
-Deno.test("while an attempt of the other kind is being admitted, a request waits for its end", async () => {
+Deno.test("a request waits while an attempt of the other kind is being admitted", async () => {
   const lock = new Mutex();
   const agentSide = { active: false, quarantined: false };
   const { upgrades } = service(lock, agentSide);

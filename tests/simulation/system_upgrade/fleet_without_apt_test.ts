@@ -7,7 +7,7 @@ import { Fleet } from "../../../testing/fleet/fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { sampleSystemAttempt } from "../../../testing/samples/ledger_samples.ts";
 
-Deno.test("a device without root and systemd reports no capability, and answers an intent all the same, with its own rights", async () => {
+Deno.test("a device without root and systemd reports no capability, but still answers an intent unprivileged", async () => {
   await using fleet = await Fleet.start({ deviceIds: ["device-1"] });
   await fleet.ready();
   const info = await (await fleet.bus.bucket(BUCKETS.deviceInfo)).get(deviceKey("device-1"));

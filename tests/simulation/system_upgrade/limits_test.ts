@@ -112,7 +112,7 @@ Deno.test("the fullest ledger fits into its file, and its status into the bucket
   assert(new TextEncoder().encode(JSON.stringify(statusOfRun(ledger.run))).byteLength <= SYSTEM_STATUS_MAX_BYTES);
 });
 
-Deno.test("the ledger's reserve is enough forevery write from the first change of a package on", () => {
+Deno.test("the ledger's reserve covers every write from the first package change on", () => {
   const checking = SAMPLE_LEDGERS["checking"];
   assert(checking !== undefined);
   let ledger: Ledger = checking;
@@ -171,12 +171,12 @@ Deno.test("a summary counts every package and names the first ones", async () =>
   }
 });
 
-Deno.test("a package whose name no reader of the ledger takes is counted and not named", async () => {
+Deno.test("a package whose name the ledger cannot hold is counted but not named", async () => {
   const names = ["libc6", "(6.1.1-1", "=>", "Upper", "lab-app"];
   assertEquals(await simulatedUpgrade(names.map((name) => ({ name }))), { count: 5, names: ["libc6", "lab-app"] });
 });
 
-Deno.test("an agent keeps as many intents as its limit says", async () => {
+Deno.test("an agent keeps intents up to its limit", async () => {
   const clock = new FakeClock();
   const broker = new MemoryBroker(() => clock.nowMs());
   const operator = broker.connect();

@@ -64,7 +64,7 @@ async function opened(paths: ReturnType<typeof managedPaths>, parts: Partial<Par
   });
 }
 
-Deno.test("a ledger that cannot be trusted keeps system upgrades off and says so; renewed, it refuses what may have run", () =>
+Deno.test("an untrusted ledger visibly disables system upgrades, and once renewed refuses what may have run", () =>
   onDisk(async (paths) => {
     const { store } = await LedgerStore.open(osFileSystem, paths);
     const running = SAMPLE_LEDGERS["upgrading"];
@@ -96,7 +96,7 @@ Deno.test("a ledger that cannot be trusted keeps system upgrades off and says so
     assertEquals([lost.refusal.code, lost.refusal.retryable], ["E_LEDGER_LOST", false]);
   }));
 
-Deno.test("the ledger is renewed while no updater runs, and by a clock that was set", () =>
+Deno.test("the ledger is renewed only while no updater runs and the clock is set", () =>
   onDisk(async (paths) => {
     await osFileSystem.makeDirectory(paths.stateDirectory, 0o700);
     const renew = (nowMs: number) =>
@@ -111,7 +111,7 @@ Deno.test("the ledger is renewed while no updater runs, and by a clock that was 
     assertEquals(await osFileSystem.stat(paths.ledger), null);
   }));
 
-Deno.test("without apt or without a boot id the capability is not reported, and a request is refused for good", () =>
+Deno.test("without apt or without a boot id the capability is not reported, and a request is refused permanently", () =>
   onDisk(async (paths) => {
     for (const parts of [{ context: null }, { boot: null }]) {
       const upgrades = await opened(paths, parts);
@@ -127,7 +127,7 @@ Deno.test("without apt or without a boot id the capability is not reported, and 
     assertEquals(await osFileSystem.stat(paths.ledger), null);
   }));
 
-Deno.test("a disk that does not sync keeps system upgrades off, and the updater on", () =>
+Deno.test("a disk that cannot sync disables system upgrades, but the updater keeps running", () =>
   onDisk(async (paths) => {
     const running = SAMPLE_LEDGERS["upgrading"];
     assert(running !== undefined);

@@ -121,7 +121,7 @@ async function* cutsAt(
   for (const state of states) yield { state, machine: bootAgain(machine) };
 }
 
-Deno.test("a power cut at any point, in every state of the disk that it may leave: ends as it must, and never runs twice", async () => {
+Deno.test("a system upgrade ends correctly and never runs twice after a power cut at any point", async () => {
   let states = 0;
   const ends = new Map<string, number>();
   for (const scenario of MACHINE_SCENARIOS) {
@@ -142,7 +142,7 @@ Deno.test("a power cut at any point, in every state of the disk that it may leav
   assert(states > 200, `only ${states} states`);
 });
 
-Deno.test("kills, cuts and repeated requests in any order: never twice, and never a success that was none", async () => {
+Deno.test("kills, cuts and repeated requests in any order never cause a second run or a false success", async () => {
   const seed = Number(Deno.env.get("SYSTEM_UPGRADE_SEED") ?? freshSeed());
   report(`system upgrade: seed ${seed}`);
   const random = seededRandom(seed);
@@ -181,7 +181,7 @@ function fault(errno: "EIO" | "ENOSPC", index: number, forEver: boolean): { read
 }
 
 for (const errno of ["EIO", "ENOSPC"] as const) {
-  Deno.test(`${errno} at every file operation of a system upgrade, once and forever`, async () => {
+  Deno.test(`a system upgrade handles ${errno} at every file operation, once or permanently`, async () => {
     for (const scenario of MACHINE_SCENARIOS) {
       for (let index = 0;; index++) {
         const kinds = [fault(errno, index, false), fault(errno, index, true)] as const;
@@ -202,7 +202,7 @@ for (const errno of ["EIO", "ENOSPC"] as const) {
   });
 }
 
-Deno.test("the disk is full from every point on: an upgrade that has begun is recorded from the ledger's reserve", async () => {
+Deno.test("a started upgrade is recorded from the ledger's reserve when the disk fills up at any point", async () => {
   for (const scenario of MACHINE_SCENARIOS) {
     for (const point of await pointsOf(scenario)) {
       const what = `${scenario.name}, full from ${point.index} (${point.name})`;

@@ -90,7 +90,7 @@ Deno.test("every ledger that the machine makes can be read back, and so can the 
   }
 });
 
-Deno.test("an attempt that has ended has an entry, and one that runs has none", () => {
+Deno.test("a finished attempt has an entry, and a running one has none", () => {
   for (const [name, { run, entries }] of everyLedger()) {
     if (run === null) continue;
     const remembered = entries.some(({ attemptId }) => attemptId === run.attempt.attemptId);
@@ -112,7 +112,7 @@ Deno.test("a second boot after the upgrade, by a watchdog or for new firmware, l
   }
 });
 
-Deno.test("success needs the record and another boot, or nothing that asks for one", () => {
+Deno.test("success requires the record, and a new boot if one is needed", () => {
   for (const [state, ledger] of Object.entries(SAMPLE_LEDGERS)) {
     const same = recoverRun(ledger, FIRST_BOOT, LATER_MS).record;
     if (isUpgrading(ledger)) assert(isUpgrading(same), `${state}: ended by a restart of the updater`);
@@ -123,7 +123,7 @@ Deno.test("success needs the record and another boot, or nothing that asks for o
   }
 });
 
-Deno.test("the summary has each boot risk once before packages change, and says while the fallback is active", () => {
+Deno.test("the summary lists each boot risk once before packages change, and shows an active fallback", () => {
   const simulated = LEDGER_EVENTS.UpgradeSimulated;
   let ledger = SAMPLE_LEDGERS.checking;
   assert(simulated?.kind === "UpgradeSimulated");

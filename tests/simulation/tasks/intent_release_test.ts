@@ -77,7 +77,7 @@ async function world(deviceCount: number) {
   };
 }
 
-Deno.test("release: a wave is checked whole before its first intent", async () => {
+Deno.test("release: a whole wave is checked before its first intent", async () => {
   const { release, source, written } = await world(RELEASE_BATCH + 10);
   // The last of them, far behind the first batch.
   source.groupsOf = (id) => id === "d073" ? ["core"] : ["edge"];
@@ -113,7 +113,7 @@ Deno.test("release: a watch that lags behind a new authorization ends no run", a
   assertEquals([await release(), written()], [{ kind: "released" }, ids]);
 });
 
-Deno.test("release: goes on in batches, and checks the later ones right before their intents too", async () => {
+Deno.test("release: intents go out in batches, and later batches are also checked right before", async () => {
   const { ids, release, source, written } = await world(RELEASE_BATCH + 3);
   assertEquals(await release(), { kind: "released" });
   assertEquals(written(), ids.slice(0, RELEASE_BATCH));
@@ -121,7 +121,7 @@ Deno.test("release: goes on in batches, and checks the later ones right before t
   assertEquals(await release(), { kind: "revoked", deviceId: "d065" });
 });
 
-Deno.test("release: a group source that fails writes nothing, and is asked again", async () => {
+Deno.test("release: a failing group source writes nothing, and is retried", async () => {
   const { context, release, written } = await world(2);
   const { groupsOf } = context.groups;
   context.groups.groupsOf = () => Promise.reject(new FleetError("away", { code: "E_GROUPS", retry: "transient" }));
@@ -131,7 +131,7 @@ Deno.test("release: a group source that fails writes nothing, and is asked again
   assertEquals(await release(), { kind: "released" });
 });
 
-Deno.test("release: a device that is gone is revoked, one that cannot be read is not known", async () => {
+Deno.test("release: a deleted device is revoked, and an unreadable one is unknown", async () => {
   const { fleet, release, store } = await world(2);
   fleet.dropDevice("d001", "schema: is 2");
   assertEquals((await assertRejects(release, FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
@@ -140,7 +140,7 @@ Deno.test("release: a device that is gone is revoked, one that cannot be read is
   assertEquals(await release(), { kind: "revoked", deviceId: "d001" });
 });
 
-Deno.test("release: a group that was taken away while the watch was lost authorizes nobody", async () => {
+Deno.test("release: a group removed while the watch was down authorizes no device", async () => {
   const { context, fleet, ids, release, store, written } = await world(3);
   context.groups = deviceSpecGroups;
   const device = await store.get("Device", "d001");
@@ -162,7 +162,7 @@ Deno.test("release: a device that was deleted while the watch was lost gets no i
   assertEquals([await release(), written()], [{ kind: "revoked", deviceId: "d000" }, []]);
 });
 
-Deno.test("release: a run that somebody else has ended, deleted or recreated, goes no further", async () => {
+Deno.test("release: a run stops if someone else has ended, deleted or recreated it", async () => {
   for (const what of ["ended", "deleted", "made anew"]) {
     const { release, run, store, written } = await world(2);
     if (what === "ended" && run.status !== undefined) {
@@ -187,7 +187,7 @@ Deno.test("release: a run whose deletion was reported is over, even if a lagging
   assertEquals([runs.run(run.metadata.uid), runs.isDeleted(run.metadata.uid)], [undefined, true]);
 });
 
-Deno.test("release: nothing at the deadline", async () => {
+Deno.test("release: no intent is written at the deadline", async () => {
   for (const [nowMs, kind] of [[START_MS + 999, "released"], [START_MS + 1_000, "over"]] as const) {
     const { release, source } = await world(1);
     source.nowMs = nowMs;
@@ -195,7 +195,7 @@ Deno.test("release: nothing at the deadline", async () => {
   }
 });
 
-Deno.test("release: an intent that was ever there is not written again, a removed one included", async () => {
+Deno.test("release: an intent is never written twice, even after its removal", async () => {
   const { bus, plan: { manifest }, release, run, written } = await world(3);
   const intents = await bus.bucket(BUCKETS.systemUpgradeIntent);
   const { uid } = run.metadata;

@@ -83,7 +83,7 @@ async function change(store: EmbeddedStore, name: string, labels: Record<string,
 
 const BASEL = { targetSelector: { matchLabels: { site: "basel" } } };
 
-Deno.test("planning: canaries and others as they are at that moment, in order of id", async () => {
+Deno.test("planning: canaries and other targets are frozen as they are, sorted by ID", async () => {
   const { context, plans } = await planner(["d2 basel", "d10 basel canary", "d1 basel", "d3 bern"]);
   const planned = await planRun(context, taskRun({ createdAtMs: START_MS, spec: BASEL }));
   assert(planned.kind === "frozen");
@@ -91,7 +91,7 @@ Deno.test("planning: canaries and others as they are at that moment, in order of
   assertEquals(await loadPlan(plans, RUN_ID), planned.plan);
 });
 
-Deno.test("planning: a device that the labels leave out is not asked for, and cannot stop a run", async () => {
+Deno.test("planning: a device that the labels exclude is not looked up, and cannot block a run", async () => {
   const { asked, context, failing } = await planner(["d1 basel", "d2 bern"]);
   failing.add("d2");
   assertEquals((await planRun(context, taskRun({ createdAtMs: START_MS, spec: BASEL }))).kind, "frozen");
@@ -101,7 +101,7 @@ Deno.test("planning: a device that the labels leave out is not asked for, and ca
   assertEquals((await assertRejects(() => planRun(context, run), FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
 });
 
-Deno.test("planning: a canary that cannot be read freezes nothing, instead of leaving a run without canaries", async () => {
+Deno.test("planning: an unreadable canary prevents the freeze, so no run loses its canaries", async () => {
   const { context, corrupt, plans } = await planner(["c1 basel canary", "d1 basel"]);
   await corrupt("c1");
   const run = taskRun({ createdAtMs: START_MS, spec: BASEL });
@@ -115,7 +115,7 @@ Deno.test("planning: a canary that cannot be read freezes nothing, instead of le
   assertEquals(planned.plan.canaries, ["c1"]);
 });
 
-Deno.test("planning: a device that cannot be read does not stop a run for another one by its id", async () => {
+Deno.test("planning: an unreadable device does not block a run that selects another by ID", async () => {
   const { context, corrupt } = await planner(["d1 basel", "d2 basel"]);
   await corrupt("d2");
   const runFor = (id: string) =>
@@ -128,7 +128,7 @@ Deno.test("planning: a device that cannot be read does not stop a run for anothe
   assertEquals((await assertRejects(() => planRun(context, runFor("d2")), FleetError)).code, "E_TASK_GROUPS_UNKNOWN");
 });
 
-Deno.test("planning: the second planner loads the first one's plan, whatever the fleet is by then", async () => {
+Deno.test("planning: the second planner loads the first one's plan, even if the fleet has changed", async () => {
   const first = await planner(["d1 basel", "d2 basel"]);
   const run = taskRun({ createdAtMs: START_MS, spec: BASEL });
   const frozen = await planRun(first.context, run);
@@ -138,7 +138,7 @@ Deno.test("planning: the second planner loads the first one's plan, whatever the
   assertEquals([again.plan.others, again.plan.manifest], [["d1", "d2"], frozen.plan.manifest]);
 });
 
-Deno.test("planning: chunks without a manifest are no plan", async () => {
+Deno.test("planning: chunks without a manifest are not a plan", async () => {
   const { broker, context, plans } = await planner(["d1 basel"]);
   const dying = await broker.connect().bucket(BUCKETS.taskPlan);
   dying.update = () => Promise.reject(new Error("killed"));
@@ -149,7 +149,7 @@ Deno.test("planning: chunks without a manifest are no plan", async () => {
   assertEquals((await planRun(context, taskRun({ createdAtMs: START_MS }))).kind, "frozen");
 });
 
-Deno.test("planning: an attempt lasts for a week at most, also when the run was made by a clock that is ahead", async () => {
+Deno.test("planning: an attempt lasts at most a week, even if the run's creator had a fast clock", async () => {
   const { context } = await planner(["d1 basel"]);
   const createdAtMs = START_MS + 5_000;
   const planned = await planRun(context, taskRun({ createdAtMs, spec: { deadlineSeconds: TASK_DEADLINE_MAX_S } }));
@@ -159,7 +159,7 @@ Deno.test("planning: an attempt lasts for a week at most, also when the run was 
   assertEquals(Date.parse(createdAt), createdAtMs);
 });
 
-Deno.test("planning: NoTargets counts the incapable devices; the deadline comes before everything", async () => {
+Deno.test("planning: NoTargets counts the incapable devices, and the deadline takes precedence", async () => {
   const { context } = await planner(["d1 basel"]);
   const none = await planRun(context, taskRun({ createdAtMs: START_MS, spec: { allowedGroups: ["core"] } }));
   assert(none.kind === "failed");
@@ -168,7 +168,7 @@ Deno.test("planning: NoTargets counts the incapable devices; the deadline comes 
   assertEquals(late.kind === "failed" ? late.reason : late.kind, "DeadlineExceeded");
 });
 
-Deno.test("planning: what was changed before the run counts, even if the cache is stale", async () => {
+Deno.test("planning: changes made before the run count, even if the cache is stale", async () => {
   const { context } = await planner(["c1 basel", "d1 basel", "d2 basel", "d3 bern", "d4 basel"]);
   await change(context.store, "c1", { site: "basel", canary: "true" });
   await change(context.store, "d2", { site: "basel" }, ["core"]);
@@ -187,7 +187,7 @@ Deno.test("planning: a store that is behind the run's own version freezes nothin
   assertEquals(await loadPlan(plans, RUN_ID), null);
 });
 
-Deno.test("planning: an updater that nothing is known of yet is waited for, and left out with its reason then", async () => {
+Deno.test("planning: an unknown updater is awaited, and then left out with its reason", async () => {
   const { context, plans, say } = await planner(["d1 basel", "d2 basel", "d3 basel"]);
   await say("d2", undefined);
   await say("d3", ["https"]);
@@ -203,7 +203,7 @@ Deno.test("planning: an updater that nothing is known of yet is waited for, and 
   ]);
 });
 
-Deno.test("planning: what an updater has said counts at once, even if the cache is stale", async () => {
+Deno.test("planning: an updater's report counts at once, even if the cache is stale", async () => {
   const { context, say } = await planner(["d1 basel", "d2 basel"]);
   await say("d1", undefined);
   await say("d2", ["https"]);
@@ -214,7 +214,7 @@ Deno.test("planning: what an updater has said counts at once, even if the cache 
   assertEquals(planned.plan.others, ["d1", "d2"]);
 });
 
-Deno.test("planning: one canary of two that cannot be upgraded fails the run, which names it", async () => {
+Deno.test("planning: the run fails and names the canary if one of two cannot be upgraded", async () => {
   const { context, plans, say } = await planner(["c1 basel canary", "c2 basel canary", "d1 basel"]);
   await say("c2", ["https"]);
   const planned = await planRun(context, taskRun({ createdAtMs: START_MS }), true);

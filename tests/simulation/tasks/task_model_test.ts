@@ -320,7 +320,7 @@ async function live(seed: number): Promise<ModelWorld> {
   }
 }
 
-Deno.test("tasks: the invariants hold in random lives of runs", async () => {
+Deno.test("task invariants hold over random run histories", async () => {
   const given = Deno.env.get("TASK_MODEL_SEED");
   const rounds = given === undefined ? Number(Deno.env.get("TASK_MODEL_ROUNDS") ?? 60) : 1;
   const ends = new Map<string, number>();

@@ -82,7 +82,7 @@ const debianKernel: Scenario = {
 
 const debianCut: Scenario = {
   name: "pi-kernel-cut",
-  title: "Debian's layout: power fails while the hook copies a kernel over the one that config.txt names",
+  title: "Debian's layout: the device survives a power cut while the hook overwrites the kernel in config.txt",
   tools: REPOSITORY_TOOLS,
   run: (lab) =>
     withApt(lab, [{ name: "lab-app", version: "1" }], async (apt) => {
@@ -128,7 +128,7 @@ const piOsKernels: Scenario = {
 
 const piOsCut: Scenario = {
   name: "pi-os-kernel-cut",
-  title: "Raspberry Pi OS's layout: power fails in two runs in a row; without the updater, the same cut is fatal",
+  title: "Raspberry Pi OS's layout: the device survives cuts in two runs in a row, which are fatal without the updater",
   tools: REPOSITORY_TOOLS,
   run: (lab) =>
     withPiOs(lab, async (apt) => {

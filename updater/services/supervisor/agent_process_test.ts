@@ -7,7 +7,7 @@ function newRun(): AgentRun {
   return new AgentRun(PROCESS, "a".repeat(32), 100);
 }
 
-Deno.test("a run is ready once its main process says so by name", async () => {
+Deno.test("a run is ready once READY arrives with its main PID", async () => {
   const run = newRun();
   assertEquals(run.take({ ready: true }, 110), false);
   assertEquals(run.take({ ready: true, mainPid: 43 }, 120), false);
@@ -17,7 +17,7 @@ Deno.test("a run is ready once its main process says so by name", async () => {
   await run.ready;
 });
 
-Deno.test("a run keeps its last status, and none of another process", () => {
+Deno.test("a run keeps its last status, and ignores other processes' statuses", () => {
   const run = newRun();
   assert(run.take({ status: "one", mainPid: 42 }, 110));
   assert(run.take({ status: "two" }, 120));

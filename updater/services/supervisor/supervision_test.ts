@@ -11,6 +11,6 @@ Deno.test("startResult() uses systemd's result names", () => {
   }
 });
 
-Deno.test("startResult() of an end that is not known is that of a silent exit", () => {
+Deno.test("startResult() treats an unknown end as a silent exit", () => {
   assertEquals(startResult({}), { result: "protocol", exitCode: 0 });
 });

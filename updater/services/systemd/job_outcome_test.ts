@@ -74,7 +74,7 @@ Deno.test("a start is judged by the result, as measured with systemd 252 and 257
   ]);
 });
 
-Deno.test("a start that says nothing about the process is no verdict", () => {
+Deno.test("a start that says nothing about the process gives no verdict", () => {
   const idle = unit({ active: "inactive", result: "success" });
   assertEquals(start(CANCELED, idle), "no-verdict canceled");
   assertEquals(start(FAILED, unit({ result: "start-limit-hit" })), "no-verdict canceled");
@@ -85,18 +85,18 @@ Deno.test("a start that says nothing about the process is no verdict", () => {
   assertEquals(start({ kind: "abandoned" }, null), "no-verdict stopping");
 });
 
-Deno.test("a failure while the system stops is no verdict, whatever the result", () => {
+Deno.test("a failure during system shutdown gives no verdict, whatever the result", () => {
   for (const result of ["exit-code", "timeout", "signal"]) {
     assertEquals(start(FAILED, unit({ result }), true), "no-verdict stopping");
   }
 });
 
-Deno.test("a process that does not end at its time limit is judged at the updater's", () => {
+Deno.test("a process that outlives systemd's time limit is judged at the updater's", () => {
   const hanging = unit({ active: "deactivating", sub: "stop-sigterm", result: "timeout", execCode: "none" });
   assertEquals(start({ kind: "late", message: "m" }, hanging), "failed timeout");
 });
 
-Deno.test("a start that systemd has skipped is not READY, one that ended right after READY is", () => {
+Deno.test("a start that systemd skipped is not READY, but one that exited right after READY is", () => {
   assertEquals(start({ kind: "done" }, unit({ active: "inactive", conditionMet: false })), "no-verdict refused");
   assertEquals(start({ kind: "done" }, unit({ active: "activating" })), "ready");
   assertEquals(start({ kind: "done" }, null), "ready");
@@ -116,7 +116,7 @@ Deno.test("a failed start carries the last status and the invocation", () => {
   });
 });
 
-Deno.test("stopped is inactive or failed without a process, whatever the job says", () => {
+Deno.test("a unit is stopped if it is inactive or failed with no process, whatever the job says", () => {
   const stop = (job: JobEnd, shown: UnitProperties | null, populated = false) =>
     stopOutcomeOf({ job, unit: shown, populated }).kind;
   const inactive = unit({ active: "inactive" });

@@ -44,7 +44,7 @@ function scripted(
   return { calls, lines, service };
 }
 
-Deno.test("jobs have the updater's bounds, questions their own", async () => {
+Deno.test("jobs use the updater's timeouts, and queries their own", async () => {
   const { calls, service } = scripted({ show: { text: ACTIVE } });
   await service.start();
   await service.stop();
@@ -82,7 +82,7 @@ Deno.test("the unit is read right after a failed start, before anything else is 
   ]);
 });
 
-Deno.test("earlier failures are forgotten after a stop and before each start, and nothing else is asked meanwhile", async () => {
+Deno.test("earlier failures are reset after a stop and before each start, with no query in between", async () => {
   const { calls, service } = scripted({ show: { text: `${ACTIVE}ControlGroup=/system.slice/fleet-agent.service\n` } });
   assertEquals(await service.stop(), { kind: "stopped" });
   for (let round = 0; round < 2; round++) assertEquals((await service.start()).kind, "ready");
@@ -108,7 +108,7 @@ Deno.test("a refused background start is logged, since nothing retries it", asyn
   assertStringIncludes(refused.lines[0] ?? "", "Unit fleet-agent.service not found.");
 });
 
-Deno.test("a failure while the system stops is no verdict", async () => {
+Deno.test("a failure during system shutdown gives no verdict", async () => {
   const { service } = scripted({
     " start ": { exitCode: 1 },
     "show": { text: FAILED },
@@ -118,7 +118,7 @@ Deno.test("a failure while the system stops is no verdict", async () => {
   assertEquals(outcome.kind === "no-verdict" && outcome.why, "stopping");
 });
 
-Deno.test("a service manager that does not answer is no verdict, and show() throws", async () => {
+Deno.test("an unresponsive service manager gives no verdict, and show() throws", async () => {
   const broken = { end: "broken", exitCode: -1, message: "systemctl cannot be started" } as const;
   const { service } = scripted({ systemctl: broken });
   const outcome = await service.start();
@@ -127,7 +127,7 @@ Deno.test("a service manager that does not answer is no verdict, and show() thro
   await assertRejects(() => service.show(), FleetError, "does not answer");
 });
 
-Deno.test("what is under way when the updater ends is no verdict", async () => {
+Deno.test("an operation interrupted by the updater's shutdown gives no verdict", async () => {
   const begun = Promise.withResolvers<void>();
   const ended = Promise.withResolvers<void>();
   const tool: SystemTool = async (_program, args, _timeoutMs, signal) => {
@@ -171,6 +171,6 @@ Deno.test("isPopulated() reads cgroup.events", () => {
   assertEquals(isPopulated(""), false);
 });
 
-Deno.test("hasProcesses() of a group that is gone is false", async () => {
+Deno.test("hasProcesses() is false for a cgroup that is gone", async () => {
   assertEquals(await hasProcesses("/system.slice/no-such-unit.service"), false);
 });

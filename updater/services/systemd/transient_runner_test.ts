@@ -43,7 +43,7 @@ Deno.test("a self-test has every setting of the agent's sandbox that systemd kno
   }
 });
 
-Deno.test("a list of known settings that is truncated drops nothing: a candidate never runs without its user", async () => {
+Deno.test("a truncated list of known settings drops none, so a candidate never runs without its user", async () => {
   const cut = new TextEncoder().encode("[Service]\nType=OTHER\n");
   const broken: Partial<ToolRun>[] = [{ end: "late", stdout: cut }, { exitCode: 1, stdout: cut }, {
     stdout: new Uint8Array(),

@@ -45,7 +45,7 @@ Deno.test("decodeUnitProperties() maps rare states to the nearest common one", (
   ]);
 });
 
-Deno.test("decodeUnitProperties() of anything else is null, and of odd numbers 0", () => {
+Deno.test("decodeUnitProperties() returns null for other input, and 0 for invalid numbers", () => {
   for (const text of ["", "ActiveState=", "ActiveState=odd", "Failed to connect to bus"]) {
     assertEquals(decodeUnitProperties(text), null, text);
   }

@@ -55,7 +55,7 @@ Deno.test("no command allows what an unattended upgrade must never do", () => {
   }
 });
 
-Deno.test("systemd takes a dollar sign and a brace, or two dollar signs, for its own, and there is none in any command", () => {
+Deno.test("no command contains a dollar sequence that systemd would expand", () => {
   for (const words of ALL) for (const word of words) assert(!/\$\{|\$\$/.test(word), word);
 });
 
@@ -67,7 +67,7 @@ Deno.test("everything that may configure a package keeps changed configuration f
   assertEquals(APT_ENVIRONMENT["DEBIAN_FRONTEND"], "noninteractive");
 });
 
-Deno.test("a site's own configuration changes neither what apt says nor whether it does anything", () => {
+Deno.test("a site's apt configuration changes neither apt's output nor whether it acts", () => {
   for (const words of ALL.filter((words) => words.includes("apt-get") && words.includes("-o"))) {
     assertEquals(words.filter((word) => word.startsWith("-q")), ["-q=1"]);
     for (const name of ["Show-Versions", "Download-Only", "Simulate"]) {
@@ -76,13 +76,13 @@ Deno.test("a site's own configuration changes neither what apt says nor whether 
   }
 });
 
-Deno.test("a refresh fails with any source, and an upgrade removes only where that was simulated", () => {
+Deno.test("a refresh fails if any source fails, and an upgrade removes only if the simulation did", () => {
   assert(refreshCommand().includes("--error-on=any"));
   assertEquals([true, false].map((mayRemove) => upgradeCommand(600, mayRemove).includes("--no-remove")), [false, true]);
   assert(upgradeCommand(600, false).includes("DPkg::Lock::Timeout=600"));
 });
 
-Deno.test("whatever plans, fetches or upgrades fixes what an interrupted run left; a check only reports", () => {
+Deno.test("planning, fetching and upgrading repair an interrupted run, but a check only reports", () => {
   for (const words of [simulateCommand(), listArchivesCommand(), downloadCommand(600), upgradeCommand(600, false)]) {
     assertEquals(words.filter((word) => word.includes("Fix-Broken")), ["APT::Get::Fix-Broken=true"]);
   }
@@ -119,7 +119,7 @@ case $1 in
   autoclean) if [ "$(grep -c autoclean $LOG)" -le ${busy} ]; then echo "${says}" >&2; exit 100; fi ;;
 esac`;
 
-Deno.test("an upgrade begins once the lock of the archives is free, for which apt does not wait", async () => {
+Deno.test("an upgrade waits for the archives lock, which apt itself does not", async () => {
   const run = (seconds: number, busy: number, says = HELD) =>
     runWith(upgradeCommand(seconds, false), { "apt-get": apt(busy, says), sleep: "" });
   assertEquals(await run(600, 0), { code: 0, log: ["autoclean", "full-upgrade"] });
@@ -130,7 +130,7 @@ Deno.test("an upgrade begins once the lock of the archives is free, for which ap
   assertEquals((await run(600, 9, full)).log, ["autoclean", "full-upgrade"]);
 });
 
-Deno.test("what a package leaves running does not keep the configuration from its end", async () => {
+Deno.test("a process that a package leaves running does not block the configure step", async () => {
   const dpkg = `echo "$*" >>$LOG
 case "$*" in
   *--set-selections*) if [ "$(wc -l <$LOG)" -lt 3 ]; then echo "dpkg: error: dpkg frontend lock was locked by another process with pid 7" >&2; exit 2; fi ;;
@@ -143,7 +143,7 @@ esac`;
   assertEquals([code, log.slice(0, -1)], [0, [...Array(3).fill("--set-selections"), configured]]);
 });
 
-Deno.test("right before it changes anything, apt refuses to remove what is protected, whatever was simulated", async () => {
+Deno.test("apt refuses to remove a protected package at the last moment, whatever was simulated", async () => {
   const option = upgradeCommand(600, true).find((word) => word.startsWith("DPkg::Pre-Install-Pkgs::=")) ?? "";
   const hook = async (...lines: readonly string[]) => {
     const child = new Deno.Command("sh", {
@@ -167,7 +167,7 @@ Deno.test("right before it changes anything, apt refuses to remove what is prote
   assertEquals(await hook(gone("crun"), "crun - - none < 1.0 arm64 none /var/cache/apt/archives/crun.deb"), [0, ""]);
 });
 
-Deno.test("commandName() says what a person would", () => {
+Deno.test("commandName() returns the name that a person would use", () => {
   assertEquals(ALL.map(commandName), [
     "apt-get update",
     "apt-get full-upgrade",
@@ -230,7 +230,7 @@ Deno.test("a refresh deletes index files truncated by a power cut, and nothing e
   assertEquals(await afterRefresh({}), {});
 });
 
-Deno.test("an audit names packages that are not finished, no blemish of others, and notes of an interrupted dpkg", async () => {
+Deno.test("an audit names unfinished packages and an interrupted dpkg's journal, and no lesser flaws", async () => {
   const database = await Deno.makeTempDir();
   try {
     const audit = async () => {
@@ -335,7 +335,7 @@ Deno.test("the write test leaves a full disk to the space check", async () => {
   }
 });
 
-Deno.test("the write test names a root that is in memory, an option on a Raspberry Pi", async () => {
+Deno.test("the write test reports an in-memory root, as a Raspberry Pi can have", async () => {
   const proc = await Deno.makeTempDir();
   try {
     await Deno.mkdir(`${proc}/self`);

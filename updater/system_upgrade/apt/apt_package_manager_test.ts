@@ -64,7 +64,7 @@ Deno.test("inspect() reports read-only directories and unfinished packages, and 
   assertEquals(result.ok ? "ok" : result.failure.reason, "DpkgBroken");
 });
 
-Deno.test("inspect() waits for another package manager where it is told to, as long as for its lock", async () => {
+Deno.test("inspect() waits for another package manager on request, up to the lock timeout", async () => {
   const unfinished = async (busyLooks: number, waits: boolean) => {
     const { clock, packages } = scripted((name, times) =>
       name === "dpkg-query --show" && times <= busyLooks ? [0, "iU lab-other\n"] : [0, ""]
@@ -76,7 +76,7 @@ Deno.test("inspect() waits for another package manager where it is told to, as l
   assertEquals(await unfinished(Number.POSITIVE_INFINITY, true), ["lab-other"]);
 });
 
-Deno.test("refresh() waits for the lock of the index for as long as the limit, which apt does not do", async () => {
+Deno.test("refresh() waits for the index lock up to the limit, which apt itself does not", async () => {
   const held = scripted(() => [100, LOCKED]);
   const startMs = held.clock.monotonicMs();
   const result = await held.clock.advanceUntil(held.packages.refresh(NEVER), 2 * APT_LOCK_TIMEOUT_MS);
@@ -87,7 +87,7 @@ Deno.test("refresh() waits for the lock of the index for as long as the limit, w
   assertEquals((await released.clock.advanceUntil(released.packages.refresh(NEVER), APT_LOCK_TIMEOUT_MS)).ok, true);
 });
 
-Deno.test("download() waits for the lock of the archives as long, from when it first meets it", async () => {
+Deno.test("download() waits as long for the archives lock, counted from when it first meets it", async () => {
   const archives = LOCKED.replace("lists/lock", "cache/apt/archives/lock");
   const held = scripted((name) => name === "apt-get update" ? [0, ""] : [100, archives]);
   const result = await held.clock.advanceUntil(held.packages.download(NEVER), 2 * APT_LOCK_TIMEOUT_MS);
@@ -106,20 +106,20 @@ Deno.test("download() refreshes the index before retrying an archive that the mi
   assertEquals(calls, ["apt-get full-upgrade", "apt-get update", "apt-get full-upgrade"]);
 });
 
-Deno.test("a script of the site that fails behind apt's work does not undo it", async () => {
+Deno.test("a site's hook that fails after apt's work does not undo it", async () => {
   const hook =
     "E: Problem executing scripts APT::Update::Post-Invoke-Success 'x'\nE: Sub-process returned an error code\n";
   const { calls, packages } = scripted((name) => name === "apt-get update" ? [100, hook] : [0, ""]);
   assertEquals([(await packages.refresh(NEVER)).ok, calls], [true, ["apt-get update", "apt-get autoclean"]]);
 });
 
-Deno.test("what fails while the system stops was ended by it, and is not tried again", async () => {
+Deno.test("a failure during system shutdown is blamed on the shutdown, and is not retried", async () => {
   const { calls, packages } = scripted(() => [100, DOWN], "stopping");
   const result = await packages.refresh(NEVER);
   assertEquals([result.ok ? "ok" : result.failure.reason, calls], ["Interrupted", ["apt-get update"]]);
 });
 
-Deno.test("refresh() tries a mirror again that is down, and not one that nobody signed", async () => {
+Deno.test("refresh() retries a mirror that is down, but not an unsigned one", async () => {
   const down = scripted(() => [100, DOWN]);
   const result = await down.clock.advanceUntil(down.packages.refresh(NEVER), 600_000);
   assertEquals([result.ok, down.calls.length], [false, APT_FETCH_TRIES_MAX]);
@@ -137,7 +137,7 @@ Deno.test("refresh() tries a mirror again that is down, and not one that nobody 
   assertEquals(full.calls.length, 1);
 });
 
-Deno.test("simulate() takes nothing for granted of an output that is not whole", async () => {
+Deno.test("simulate() does not trust incomplete output", async () => {
   const whole = scripted((name) =>
     name === "uris"
       ? [0, "'http://127.0.0.1/pool/lab.deb' lab.deb 3 SHA256:0\n"]
@@ -155,7 +155,7 @@ Deno.test("simulate() takes nothing for granted of an output that is not whole",
   assertEquals(torn.ok ? "ok" : torn.failure.reason, "SimulationFailed");
 });
 
-Deno.test("simulate() refuses to lose a package whose other half no source has, and takes any other removal", async () => {
+Deno.test("simulate() refuses a removal caused by an unavailable dependency, and accepts any other", async () => {
   const plan = "Remv lab-old [1]\n0 upgraded, 0 newly installed, 1 to remove and 0 not upgraded.\n";
   const reasonWith = async (check: Answer) => {
     const { packages } = scripted((name) => name === "apt-get check" ? check : [0, plan]);
@@ -181,7 +181,7 @@ Deno.test("dpkg's journal is merged after a failed configure, so that apt can co
   }
 });
 
-Deno.test("archives of an upgrade that failed go at once, its result does not, and outdated ones go with every refresh", async () => {
+Deno.test("a failed upgrade's archives are deleted but its result is kept; each refresh deletes outdated ones", async () => {
   const attemptId = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
   for (const [exitCode, expected] of [[100, ["apt-get clean"]], [0, []]] as const) {
     const { calls, clock, disk, packages } = scripted(() => [0, ""]);

@@ -62,7 +62,7 @@ async function ready(): Promise<Machine> {
   return machine;
 }
 
-Deno.test("runChange() starts the unit once and takes the result that it leaves", async () => {
+Deno.test("runChange() starts the unit once and reads its result", async () => {
   const machine = await ready();
   const running = machine.run();
   await machine.clock.advance(3_000);
@@ -77,7 +77,7 @@ Deno.test("runChange() starts the unit once and takes the result that it leaves"
   for (const word of args) assert(!/\$\{|\$\$/.test(word), word);
 });
 
-Deno.test("runChange() waits for a unit that an earlier updater began, and never begins it again", async () => {
+Deno.test("runChange() waits for a unit that an earlier updater started, and never restarts it", async () => {
   const machine = await ready();
   machine.active = "active";
   await machine.leave("begun");
@@ -90,7 +90,7 @@ Deno.test("runChange() waits for a unit that an earlier updater began, and never
   assertEquals([end.succeeded, end.exitCode, end.lines.length, machine.starts.length], [false, 100, 1, 0]);
 });
 
-Deno.test("runChange() takes a result that was left while no updater ran", async () => {
+Deno.test("runChange() reads a result that was left while no updater ran", async () => {
   const machine = await ready();
   await machine.leave("0");
   assertEquals((await machine.until(machine.run())).succeeded, true);
@@ -162,7 +162,7 @@ async function leftByScript(command: string, limitS: number, memoryShort = false
   }
 }
 
-Deno.test("the script of a change leaves its exit code, and says whose KILL it was", async () => {
+Deno.test("a change's script records its exit code, and who sent a KILL", async () => {
   assertEquals(await leftByScript("exit 0", 60), "0");
   assertEquals(await leftByScript("exit 100", 60), "100");
   assertEquals(await leftByScript("sleep 60", 1), "124");
@@ -191,7 +191,7 @@ Deno.test("runChange() reports that systemd refuses the unit, and waits for a sy
   assertEquals((await machine.until(running)).succeeded, true);
 });
 
-Deno.test("runChange() ends its wait with the updater, and leaves the unit alone", async () => {
+Deno.test("runChange() stops waiting when the updater stops, and leaves the unit running", async () => {
   const machine = await ready();
   const stopping = new AbortController();
   const running = machine.run(stopping.signal);

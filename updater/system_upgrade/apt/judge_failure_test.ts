@@ -68,14 +68,14 @@ const SAID: readonly (readonly [step: AptStep, line: string, reason: string])[] 
   ["upgrade", "E: Write error - write (30: Read-only file system)", "ReadOnlyFileSystem"],
 ];
 
-Deno.test("judgeFailure() knows what apt and dpkg say", () => {
+Deno.test("judgeFailure() recognizes the errors of apt and dpkg", () => {
   for (const [step, line, reason] of SAID) {
     const judged = judgeFailure(step, ["Reading package lists...", line, "some more words"]);
     assertEquals([judged.reason, judged.error], [reason, line]);
   }
 });
 
-Deno.test("judgeFailure() takes a lock that cannot be made for what it is: no one's", () => {
+Deno.test("judgeFailure() does not mistake a lock that cannot be created for a held one", () => {
   const said = (why: string) => [
     `E: Could not open lock file /var/cache/apt/archives/lock - open (${why})`,
     "E: Unable to lock directory /var/cache/apt/archives/",
@@ -95,7 +95,7 @@ Deno.test("judgeFailure() falls back to the last error, or says that there was n
   assertEquals(judgeFailure("begin", ["Failed to start transient service unit"]).reason, "Internal");
 });
 
-Deno.test("onlyHooksFailed() knows apt's own work from what a site has hung behind it", () => {
+Deno.test("onlyHooksFailed() tells a failure of apt from a failure of a site's hooks", () => {
   const hook = (
     kind: string,
   ) => [`E: Problem executing scripts ${kind} 'exit 3'`, "E: Sub-process returned an error code"];
@@ -126,7 +126,7 @@ Deno.test("commandReportOf() stays within its bound, and keeps the last lines", 
   });
 });
 
-Deno.test("failureOf() tells a change of packages that was ended from a download that was", () => {
+Deno.test("failureOf() tells an interrupted package change from an interrupted download", () => {
   const end = { command: "apt-get full-upgrade", timedOut: true, lines: ["Setting up lab-app"] };
   assertEquals(failureOf("upgrade", end, 20).reason, "UpgradeTimedOut");
   assertEquals(failureOf("configure", end, 20).reason, "UpgradeTimedOut");

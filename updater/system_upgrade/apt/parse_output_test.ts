@@ -38,7 +38,7 @@ Deno.test("parseSimulation() reads upgrades, new packages, removals and what is 
   });
 });
 
-Deno.test("parseSimulation() of nothing to do changes nothing", () => {
+Deno.test("parseSimulation() reports no changes when there is nothing to do", () => {
   const plan = parseSimulation(
     "Calculating upgrade...\n0 upgraded, 0 newly installed, 0 to remove and 0 not upgraded.\n",
   );
@@ -54,7 +54,7 @@ Deno.test("parseSimulation() counts phased packages among the kept ones", () => 
   assertEquals([plan?.kept, plan?.keptCount], [["lab-phased"], 1]);
 });
 
-Deno.test("parseSimulation() takes the summary with reinstalled and downgraded packages", () => {
+Deno.test("parseSimulation() accepts a summary with reinstalled and downgraded packages", () => {
   const plan = parseSimulation(
     "1 upgraded, 0 newly installed, 1 reinstalled, 1 downgraded, 0 to remove and 2 not upgraded.\nPurg lab [1]\n",
   );
@@ -66,7 +66,7 @@ Deno.test("parseSimulation() refuses an output without its summary", () => {
   assertEquals(parseSimulation("Inst lab [1] (2 local [all])\n"), null);
 });
 
-Deno.test("parseUnmet() names each package whose dependencies are not met once", () => {
+Deno.test("parseUnmet() names each package with unmet dependencies once", () => {
   const output = `Reading state information...
 You might want to run 'apt --fix-broken install' to correct these.
 The following packages have unmet dependencies:
@@ -78,7 +78,7 @@ The following packages have unmet dependencies:
   assertEquals(parseUnmet("Reading package lists...\nBuilding dependency tree...\n"), []);
 });
 
-Deno.test("packageName() leaves the architecture out", () => {
+Deno.test("packageName() strips the architecture", () => {
   assertEquals(["libc6:armhf", "libstdc++6", "lab"].map(packageName), ["libc6", "libstdc++6", "lab"]);
 });
 

@@ -39,7 +39,7 @@ Deno.test("unitCommand() runs a command in a unit of one name, with apt's enviro
   assertEquals(calls, ["kill", "stop", "reset-failed", "kill", "stop", "reset-failed"]);
 });
 
-Deno.test("unitCommand() tells an exit code from a signal, and from the bound of the unit or its own", async () => {
+Deno.test("unitCommand() distinguishes an exit code, a signal, the unit's timeout and its own", async () => {
   const failed = await ended(
     { exitCode: 100 },
     "ActiveState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=100\n",
@@ -65,7 +65,7 @@ Deno.test("unitCommand() tells an exit code from a signal, and from the bound of
   assertEquals([chatty.run.succeeded, chatty.run.lines], [false, ["apt-get update ended by output"]]);
 });
 
-Deno.test("unitCommand() orders a step again that systemd has not begun, as often as its limit says", async () => {
+Deno.test("unitCommand() retries a step that systemd did not start, up to its limit", async () => {
   const refused = await ended({ exitCode: 1 }, "ActiveState=inactive\nResult=success\nExecMainCode=0\n");
   assertEquals([refused.run.begun, refused.calls.filter((call) => call === "show").length], [false, UNIT_STARTS_MAX]);
 });
