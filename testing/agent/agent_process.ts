@@ -13,7 +13,7 @@ import { managedPaths } from "../../contracts/managed_paths.ts";
 import type { BusAdmin } from "../../lib/bus/port.ts";
 import type { Notification } from "../../lib/systemd/notification.ts";
 import { listenNotifications, type NotifyReceiver } from "../../lib/systemd/notify.ts";
-import { fromSource } from "../builds/from_source.ts";
+import { type CommandLine, fromBundle } from "../builds/from_bundle.ts";
 import { bytesOf } from "../bytes.ts";
 import { Child } from "../child_process.ts";
 import { FakeUpdater } from "../fakes/fake_updater.ts";
@@ -65,15 +65,17 @@ export class ProcessDevice {
   environment: Record<string, string> = {};
   /** Permission flags that agents are started with. */
   permissions: readonly string[] = PROGRAMS["fleet-agent"].permissions;
+  readonly #commandLine: CommandLine;
   readonly #receiver: NotifyReceiver;
   readonly #agents: AgentProcess[] = [];
   readonly #receiving: Promise<void>;
 
-  private constructor(root: string, nats: NatsServer, operator: TestBus) {
+  private constructor(root: string, nats: NatsServer, operator: TestBus, commandLine: CommandLine) {
     const paths = managedPaths(root);
     this.root = root;
     this.nats = nats;
     this.operator = operator;
+    this.#commandLine = commandLine;
     this.updater = new FakeUpdater(paths.updaterSocket);
     this.#receiver = listenNotifications(paths.notifySocket);
     this.#receiving = this.#receive();
@@ -81,6 +83,7 @@ export class ProcessDevice {
 
   /** Runs a test on a device, and removes everything. */
   static async use(test: (fixture: ProcessDevice) => Promise<void>): Promise<void> {
+    const commandLine = await fromBundle("fleet-agent");
     const root = await Deno.makeTempDir({ prefix: "agent-" });
     const paths = managedPaths(root);
     const directories = [
@@ -95,7 +98,7 @@ export class ProcessDevice {
     const auth = { kind: "password", user: OPERATOR.user, password: { value: OPERATOR.password } } as const;
     const operator = await openTestBus(nats, { auth });
     await operator.ensureBuckets(BUCKET_SPECS, 10, 1);
-    const fixture = new ProcessDevice(root, nats, operator);
+    const fixture = new ProcessDevice(root, nats, operator, commandLine);
     fixture.updater.start();
     await fixture.configure();
     try {
@@ -153,7 +156,7 @@ export class ProcessDevice {
   /** Starts the agent; what it says at the notify socket counts for it when it names its process. */
   start(...args: string[]): AgentProcess {
     const agent = new AgentProcess({
-      command: fromSource("fleet-agent", ["--config", this.configPath, ...args], this.permissions),
+      command: this.#commandLine(["--config", this.configPath, ...args], this.permissions),
       env: { NOTIFY_SOCKET: this.#receiver.address, ...this.environment },
     });
     this.#agents.push(agent);

@@ -8,7 +8,7 @@ import { connectAdminBus } from "../../lib/bus/admin_bus.ts";
 import type { Bus, BusAdmin } from "../../lib/bus/port.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { type NatsServer, startNatsServer } from "../servers/nats/nats_server.ts";
-import { fromSource } from "../builds/from_source.ts";
+import { type CommandLine, fromBundle } from "../builds/from_bundle.ts";
 import { type ProgramResult, tryProgram } from "../run_program.ts";
 
 const USER = "ops";
@@ -33,15 +33,18 @@ export class FleetctlOnNats {
   readonly server: NatsServer;
   readonly directory: string;
   readonly bus: Bus & BusAdmin;
+  readonly #commandLine: CommandLine;
 
-  private constructor(server: NatsServer, directory: string, bus: Bus & BusAdmin) {
+  private constructor(server: NatsServer, directory: string, bus: Bus & BusAdmin, commandLine: CommandLine) {
     this.server = server;
     this.directory = directory;
     this.bus = bus;
+    this.#commandLine = commandLine;
   }
 
   /** Starts a server, with the fleet's buckets unless told otherwise. */
   static async open(options: { readonly buckets?: boolean } = {}): Promise<FleetctlOnNats> {
+    const commandLine = await fromBundle("fleetctl");
     const config = `authorization { user: ${JSON.stringify(USER)}, password: ${JSON.stringify(PASSWORD)} }`;
     const server = await startNatsServer({ config });
     const directory = await Deno.makeTempDir({ prefix: "fleetctl-" });
@@ -52,7 +55,7 @@ export class FleetctlOnNats {
       auth: { kind: "password", user: USER, password: { value: PASSWORD } },
     });
     if (options.buckets !== false) await bus.ensureBuckets(BUCKET_SPECS, 100, 1);
-    return new FleetctlOnNats(server, directory, bus);
+    return new FleetctlOnNats(server, directory, bus, commandLine);
   }
 
   /** The resource store. */
@@ -84,7 +87,7 @@ export class FleetctlOnNats {
   /** Runs the program to its end. */
   async run(args: readonly string[], options: FleetctlOptions = {}): Promise<FleetctlRun> {
     const startMs = performance.now();
-    const [program, ...rest] = fromSource("fleetctl", args, options.permissions);
+    const [program, ...rest] = this.#commandLine(args, options.permissions);
     const result = await tryProgram(program, rest, {
       env: this.environment(options),
       clearEnv: true,
@@ -95,7 +98,7 @@ export class FleetctlOnNats {
 
   /** Starts the program. */
   spawn(args: readonly string[], options: FleetctlOptions = {}): Deno.ChildProcess {
-    const [program, ...rest] = fromSource("fleetctl", args, options.permissions);
+    const [program, ...rest] = this.#commandLine(args, options.permissions);
     return new Deno.Command(program, {
       args: rest,
       env: this.environment(options),
