@@ -25,7 +25,7 @@ function entry(document: unknown, revision = 7): BusEntry {
   return { key: `d1.${UID}`, value: new TextEncoder().encode(text), revision, receivedAtMs: 1_000, deleted: false };
 }
 
-Deno.test("an entry is cached as its name, generation and size", () => {
+Deno.test("an entry is identified by its name, generation and content", () => {
   const interner = new Interner();
   const { held, problem } = readEntry(entry(ENTRY), UID, interner);
   assertEquals([held.name, held.generation, held.revision, problem], ["web", 3, 7, undefined]);

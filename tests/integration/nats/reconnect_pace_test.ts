@@ -38,7 +38,7 @@ Deno.test("a device paces its reconnects by what it observes", async (t) => {
     assertEquals(bus.core.pace.reconnectMs("other", 1), 100 * RECONNECT_SPREAD_PER_DEVICE_MS);
   });
 
-  await t.step("a refused login", async () => assertEquals(await firstPauseMs("wrong", 15_000), 30_000));
+  await t.step("it notices a refusal", async () => assertEquals(await firstPauseMs("wrong", 15_000), 30_000));
 
   await t.step("it notices a stall", async () => {
     await server.pause();
