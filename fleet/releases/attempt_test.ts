@@ -359,7 +359,7 @@ Deno.test("an attempt is written once, and not again while it is in place", () =
   }
 });
 
-Deno.test("a rollback is still called one after its report is gone", () => {
+Deno.test("a rollback is still reported as one after its report is gone", () => {
   const reasonAfter = (reason: string, targetVersion = "1.1.0") => {
     const past = [{ targetVersion, artifactSha256: ARTIFACT.sha256, reason }];
     return decideAttempt(facts({ notRetried: [CANDIDATE], past })).reason;

@@ -49,7 +49,7 @@ Deno.test("a lagging operator lowers no count, and leaves newer rollouts alone",
   assertEquals(seen(changed, FIRST, 1, 5), changed);
 });
 
-Deno.test("a recorded outcome stays as it happened when its device remembers less, or repeats it later", () => {
+Deno.test("a recorded outcome is unchanged when its device later forgets or repeats it", () => {
   const ended = (desiredReason: string, phase: "complete" | "failed", agoMs: number) => ({
     desiredReason,
     upgrade: { phase, targetVersion: "1.1.0", startedAt: ago(agoMs), updatedAt: ago(agoMs) },

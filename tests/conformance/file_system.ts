@@ -37,7 +37,7 @@ async function assertErrno(call: () => Promise<unknown>, errno: string, path = "
 }
 
 const FILE_CHECKS: Record<string, Check> = {
-  "a created file has what was written, and its mode": async (fs, root) => {
+  "a created file has the written content and the given mode": async (fs, root) => {
     const file = await fs.create(`${root}/f`, 0o640);
     assertEquals(await fs.readFile(`${root}/f`, 0), new Uint8Array());
     await file.write(bytes("one"));
@@ -59,7 +59,7 @@ const FILE_CHECKS: Record<string, Check> = {
     }
     assertEquals((await fs.stat(`${root}/f`))?.mode, 0o755);
   },
-  "create refuses whatever is there": async (fs, root) => {
+  "create rejects any existing entry": async (fs, root) => {
     await put(fs, `${root}/f`, "kept");
     await fs.symlink("nowhere", `${root}/dangling`);
     await fs.makeDirectory(`${root}/d`, 0o755);
@@ -72,7 +72,7 @@ const FILE_CHECKS: Record<string, Check> = {
     await assertErrno(() => fs.create(`${root}/${"n".repeat(256)}`, 0o600), "ENAMETOOLONG");
     await put(fs, `${root}/${"n".repeat(255)}`, "longest");
   },
-  "an existing file is written over from its start and keeps the rest": async (fs, root) => {
+  "an existing file is overwritten from its start, and keeps the rest": async (fs, root) => {
     await put(fs, `${root}/f`, "abcdef", 0o640);
     const file = await fs.openExisting(`${root}/f`);
     await file?.write(bytes("XY"));
@@ -83,7 +83,7 @@ const FILE_CHECKS: Record<string, Check> = {
     assertEquals(await get(fs, `${root}/f`), "XYc");
     assertEquals((await fs.stat(`${root}/f`))?.mode, 0o640);
   },
-  "truncate can make a file longer, with zeroes": async (fs, root) => {
+  "truncate can extend a file with zeroes": async (fs, root) => {
     const file = await fs.create(`${root}/f`, 0o600);
     await file.write(bytes("ab"));
     await file.truncate(4);
@@ -91,7 +91,7 @@ const FILE_CHECKS: Record<string, Check> = {
     await file.close();
     assertEquals(await get(fs, `${root}/f`), "abc\0");
   },
-  "openExisting gives null for nothing and refuses links and directories": async (fs, root) => {
+  "openExisting returns null for a missing file, and rejects links and directories": async (fs, root) => {
     assertEquals(await fs.openExisting(`${root}/f`), null);
     assertEquals(await fs.openExisting(`${root}/missing/f`), null);
     await put(fs, `${root}/f`, "x");
@@ -100,7 +100,7 @@ const FILE_CHECKS: Record<string, Check> = {
     await assertErrno(() => fs.openExisting(`${root}/l`), "ELOOP");
     await assertErrno(() => fs.openExisting(`${root}/d`), "EISDIR");
   },
-  "readFile gives null for nothing, follows links, refuses directories and more than its limit": async (fs, root) => {
+  "readFile follows links, returns null if missing, and rejects directories and large files": async (fs, root) => {
     assertEquals(await fs.readFile(`${root}/f`, 10), null);
     assertEquals(await fs.readFile(`${root}/missing/f`, 10), null);
     await put(fs, `${root}/f`, "12345");
@@ -118,7 +118,7 @@ const FILE_CHECKS: Record<string, Check> = {
     assertEquals((await fs.readFile(`${root}/f`, 6))?.byteLength, 5);
     await assertErrno(() => fs.readFile(`${root}/f`, 4), "TOO_LARGE", `${root}/f`);
   },
-  "readChunks gives a file in bounded chunks": async (fs, root) => {
+  "readChunks yields a file in bounded chunks": async (fs, root) => {
     assertEquals(await fs.readChunks(`${root}/f`), null);
     const content = Uint8Array.from({ length: 2 * DIGEST_CHUNK_BYTES + 5 }, (_, index) => (index * 13) & 0xff);
     const file = await fs.create(`${root}/f`, 0o600);
@@ -153,7 +153,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await fs.rename(`${root}/l`, `${root}/l`);
     assertEquals(await fs.list(root), ["l"]);
   },
-  "rename moves between directories, and an open file with it": async (fs, root) => {
+  "rename moves a file between directories, even while it is open": async (fs, root) => {
     await fs.makeDirectory(`${root}/d`, 0o755);
     const file = await fs.create(`${root}/a`, 0o600);
     await fs.rename(`${root}/a`, `${root}/d/b`);
@@ -162,7 +162,7 @@ const NAME_CHECKS: Record<string, Check> = {
     assertEquals(await get(fs, `${root}/d/b`), "late");
     assertEquals(await fs.list(root), ["d"]);
   },
-  "rename refuses what cannot be": async (fs, root) => {
+  "rename rejects impossible moves": async (fs, root) => {
     await put(fs, `${root}/f`, "x");
     await fs.makeDirectory(`${root}/d/e`, 0o755);
     await assertErrno(() => fs.rename(`${root}/missing`, `${root}/f`), "ENOENT", `${root}/missing`);
@@ -175,7 +175,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await fs.rename(`${root}/empty`, `${root}/d/e`);
     assertEquals((await fs.list(root)).sort(), ["d", "f"]);
   },
-  "links say their target and refuse to replace": async (fs, root) => {
+  "a link reports its target, and never replaces an entry": async (fs, root) => {
     assertEquals(await fs.readLink(`${root}/l`), null);
     assertEquals(await fs.readLink(`${root}/missing/l`), null);
     await fs.symlink("../some/where", `${root}/l`);
@@ -187,7 +187,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await assertErrno(() => fs.readLink(`${root}/f`), "EINVAL");
     await assertErrno(() => fs.readLink(root), "EINVAL");
   },
-  "realPath follows every link, and gives null where one leads to nothing": async (fs, root) => {
+  "realPath follows every link, and returns null for a dangling one": async (fs, root) => {
     await fs.makeDirectory(`${root}/d/e`, 0o755);
     await put(fs, `${root}/d/e/f`, "x");
     const file = await fs.realPath(`${root}/d/e/f`);
@@ -203,7 +203,7 @@ const NAME_CHECKS: Record<string, Check> = {
     for (const path of ["missing", "missing/f", "dangling"]) assertEquals(await fs.realPath(`${root}/${path}`), null);
     await assertErrno(() => fs.realPath(`${root}/loop`), "ELOOP");
   },
-  "remove removes a file or a link, not its target, and no directory": async (fs, root) => {
+  "remove deletes a file or a link, but not a link's target or a directory": async (fs, root) => {
     await put(fs, `${root}/f`, "x");
     await fs.symlink("f", `${root}/l`);
     await fs.makeDirectory(`${root}/d`, 0o755);
@@ -223,7 +223,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await file.close();
     assertEquals(await fs.stat(`${root}/f`), null);
   },
-  "directories are made with their parents and kept when they are there": async (fs, root) => {
+  "directories are created with their parents, and existing ones are kept": async (fs, root) => {
     await fs.makeDirectory(`${root}/a/b`, 0o700);
     await put(fs, `${root}/a/b/f`, "x");
     await fs.makeDirectory(`${root}/a/b`, 0o755);
@@ -232,7 +232,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await assertErrno(() => fs.makeDirectory(`${root}/a/b/f/g`, 0o755), "ENOTDIR");
     await assertErrno(() => fs.makeDirectory(`${root}/a/b/f`, 0o755), "EEXIST");
   },
-  "list and stat give nothing for nothing": async (fs, root) => {
+  "list and stat return nothing for a missing path": async (fs, root) => {
     assertEquals(await fs.list(`${root}/missing`), []);
     assertEquals(await fs.stat(`${root}/missing`), null);
     assertEquals(await fs.stat(`${root}/missing/f`), null);
@@ -240,7 +240,7 @@ const NAME_CHECKS: Record<string, Check> = {
     await put(fs, `${root}/f`, "x");
     await assertErrno(() => fs.list(`${root}/f`), "ENOTDIR");
   },
-  "paths lead through links to directories": async (fs, root) => {
+  "paths resolve through links to directories": async (fs, root) => {
     await fs.makeDirectory(`${root}/d`, 0o755);
     await fs.symlink("d", `${root}/l`);
     await put(fs, `${root}/l/f`, "x");
@@ -249,7 +249,7 @@ const NAME_CHECKS: Record<string, Check> = {
     assertEquals(await get(fs, `${root}/l/../l/./f`), "x");
     await fs.syncDirectory(`${root}/l`);
   },
-  "directories can be synced, and nothing else": async (fs, root) => {
+  "only directories can be synced as directories": async (fs, root) => {
     await fs.syncDirectory(root);
     await assertErrno(() => fs.syncDirectory(`${root}/missing`), "ENOENT");
     await put(fs, `${root}/f`, "x");
@@ -260,7 +260,7 @@ const NAME_CHECKS: Record<string, Check> = {
     assert(Number.isSafeInteger(free) && free > 0, `${free}`);
     await assertErrno(() => fs.freeBytes(`${root}/missing`), "ENOENT");
   },
-  "chown changes an entry and no link's target": async (fs, root) => {
+  "chown changes an entry, but not a link's target": async (fs, root) => {
     await put(fs, `${root}/f`, "x");
     await fs.symlink("f", `${root}/l`);
     const own = await fs.stat(`${root}/f`);

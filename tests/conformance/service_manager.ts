@@ -38,13 +38,13 @@ async function started(subject: ServiceSubject, program: ServiceProgram = READY)
 }
 
 const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, run: Case]>> = {
-  "a service that does not run is inactive, and a stop of it is done": [{}, async (subject) => {
+  "a service that is not running is inactive, and stopping it succeeds": [{}, async (subject) => {
     assertEquals(await subject.manager.show(), { active: "inactive", restarts: 0 });
     assertEquals(await subject.manager.stop(), { kind: "stopped" });
     assertEquals([await activeState(subject), await subject.starts()], ["inactive", 0]);
   }],
 
-  "a start ends at READY, and a second one finds it done": [{}, async (subject) => {
+  "a start completes at READY, and a second start does nothing": [{}, async (subject) => {
     await subject.use({ ...READY, statusText: "working" });
     const first = await subject.manager.start();
     assert(first.kind === "ready");
@@ -56,7 +56,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals([await subject.starts(), await subject.living()], [1, 1]);
   }],
 
-  "a stop leaves no process, and the next start is a new one": [{}, async (subject) => {
+  "a stop leaves no process, and the next start creates a new one": [{}, async (subject) => {
     await started(subject, { ...READY, statusText: "working" });
     const before = await subject.manager.show();
     assertEquals(await subject.manager.stop(), { kind: "stopped" });
@@ -67,7 +67,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertNotEquals((await subject.manager.show()).invocationId, before.invocationId);
   }],
 
-  "an end before READY fails the start at once, by systemd's words": [{}, async (subject) => {
+  "an exit before READY fails the start at once, with systemd's result name": [{}, async (subject) => {
     const cases: readonly (readonly [ServiceProgram, object])[] = [
       [{ does: "exit", exitCode: 0 }, { result: "protocol", exitCode: 0 }],
       [{ does: "exit", exitCode: 1 }, { result: "exit-code", exitCode: 1 }],
@@ -88,7 +88,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     }
   }],
 
-  "a failed start tells the last status and the last lines": [{}, async (subject) => {
+  "a failed start reports the last status and the last lines": [{}, async (subject) => {
     const output = ["first line", "last line"];
     await subject.use({ does: "exit", exitCode: 75, statusText: "[nats] connection refused", output });
     const outcome = failedOf(await subject.manager.start());
@@ -105,7 +105,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals(await subject.living(), 0);
   }],
 
-  "a failed start goes on being tried until it works": [{}, async (subject) => {
+  "a failed start is retried until it succeeds": [{}, async (subject) => {
     await subject.use({ does: "exit", exitCode: 1 });
     failedOf(await subject.manager.start());
     assertEquals(await activeState(subject), "activating");
@@ -115,7 +115,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals((await subject.manager.start()).kind, "ready");
   }],
 
-  "a service that is left running is started, and tried until it works, without a wait": [{}, async (subject) => {
+  "a service that is left running is started and retried in the background": [{}, async (subject) => {
     await subject.use({ does: "exit", exitCode: 1 });
     await subject.manager.leaveRunning();
     await waitUntil("it is tried again", async () => {
@@ -137,7 +137,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals([await activeState(subject), await subject.living()], ["inactive", 0]);
   }],
 
-  "a stop ends the trying": [{}, async (subject) => {
+  "a stop ends the retries": [{}, async (subject) => {
     await subject.use({ does: "exit", exitCode: 1 });
     failedOf(await subject.manager.start());
     await waitUntil("it is tried again", async () => {
@@ -150,7 +150,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals([await activeState(subject), await subject.starts()], ["inactive", starts]);
   }],
 
-  "a start during the pause does not wait for it": [{ restartDelayMs: 3_000 }, async (subject) => {
+  "a start skips the restart delay": [{ restartDelayMs: 3_000 }, async (subject) => {
     await subject.use({ does: "exit", exitCode: 1 });
     failedOf(await subject.manager.start());
     await started(subject);
@@ -167,7 +167,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     assertEquals([await activeState(subject), await subject.living()], ["inactive", 0]);
   }],
 
-  "a program that does not follow is killed, which counts as stopped": [{ stopTimeoutMs: 300 }, async (subject) => {
+  "a program that ignores a stop is killed, which counts as stopped": [{ stopTimeoutMs: 300 }, async (subject) => {
     await started(subject, { ...READY, ignoresTerm: true });
     assertEquals(await subject.manager.stop(), { kind: "stopped" });
     assertEquals(await subject.living(), 0);
@@ -195,7 +195,7 @@ const CASES: Readonly<Record<string, readonly [bounds: Partial<SubjectBounds>, r
     });
   }],
 
-  "calls at the same time share one outcome": [{}, async (subject) => {
+  "concurrent calls share one outcome": [{}, async (subject) => {
     await subject.use(READY);
     const starts = await Promise.all([subject.manager.start(), subject.manager.start()]);
     assertEquals(starts.map(({ kind }) => kind), ["ready", "ready"]);

@@ -23,7 +23,7 @@ const SET_UP = `
 
 for (const system of LAB_SYSTEMS) {
   const problem = labProblem(system, false);
-  const name = `units on ${system}: both are started on a disk that is read-only, /tmp included`;
+  const name = `units on ${system}: both start on a read-only disk, /tmp included`;
   deviceTest(name, problem, async () => {
     const units = fileURLToPath(new URL("../../deploy/systemd", import.meta.url));
     await using device = await LabDevice.create({ system, binds: { [UNITS]: units } });

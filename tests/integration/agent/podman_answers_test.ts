@@ -83,7 +83,7 @@ Deno.test("the Podman adapter rejects malformed responses", async () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`Podman's adapter: an answer of the most bytes${extra === 0 ? "" : extra < 0 ? " less one" : " and one"}`, async () => {
+  Deno.test(`the Podman adapter checks a size of the limit${extra === 0 ? "" : extra < 0 ? " less one" : " and one"}`, async () => {
     const body = `[${" ".repeat(PODMAN_ANSWER_MAX_BYTES - 2 + extra)}]`;
     await answered(() => new Response(body), async (engine) => {
       const patient = () => engine.list({}, AbortSignal.timeout(30_000));
@@ -165,7 +165,7 @@ Deno.test("the Podman adapter ends a hung pull on timeout or abort, and closes t
   assertEquals(opened.length > 0, true);
 });
 
-Deno.test("Podman's adapter pulls an image that Podman fails to inspect, but needs proof to call an ID damaged", async () => {
+Deno.test("the Podman adapter pulls an image that it cannot inspect, but needs proof to call an ID damaged", async () => {
   const failing = (message: string) => () => Response.json({ message }, { status: 500 });
   await answered(failing("runtime error: invalid memory address or nil pointer dereference"), async (engine) => {
     assertEquals(await engine.imageId("r.io/a:1"), null);

@@ -59,7 +59,7 @@ Deno.test("readConfig() only reports unknown members to a program that can be ro
   });
 });
 
-Deno.test("readConfig() takes a file with a byte-order mark, and reports a duplicate key like an unknown one", async () => {
+Deno.test("readConfig() accepts a byte-order mark, and reports a duplicate key like an unknown one", async () => {
   await withFile('\ufeff{"port": 3, "port": 4}', 0o640, async (path) => {
     const repeated = 'line 1, column 13: "port" is a duplicate key, overriding line 1, column 2';
     assertEquals(await configProblems(path), [repeated]);

@@ -54,7 +54,7 @@ if (import.meta.main) {
 
 const able = canRun(...inOwnNetwork("true"));
 const name =
-  "a password or token that leaves the machine without TLS is warned of at each connection, and nothing else";
+  "a password or token sent off the machine without TLS triggers a warning on each connection; nothing else does";
 Deno.test({
   name: able ? name : `${name} (skipped: no name spaces of networks here)`,
   ignore: !able,

@@ -193,7 +193,7 @@ const takeoverCuts: Scenario = {
 
 const installCuts: Scenario = {
   name: "package-cuts-install",
-  title: "the power fails while dpkg unpacks or configures the package, and after a bad updater has spoilt the journal",
+  title: "a device survives power cuts while dpkg unpacks or configures, and after a bad updater corrupts the journal",
   run: (lab) =>
     withPackages(lab, {}, async (packages) => {
       await packages.run("1.0.1");

@@ -26,7 +26,7 @@ async function* everyCut(life: CutLife): AsyncGenerator<{ what: string; disk: Me
 const recoveries = new Recoveries();
 let statesOfOneCut = 0;
 
-Deno.test("a power cut at any point of an upgrade or rollback: every state of the disk is recovered from", async () => {
+Deno.test("the updater recovers from every disk state that a power cut in an upgrade or rollback leaves", async () => {
   for (const scenario of SCENARIOS) {
     const life = await upgradeLife(scenario);
     for await (const { what, disk } of everyCut(life)) {

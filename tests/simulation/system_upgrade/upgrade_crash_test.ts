@@ -81,7 +81,7 @@ async function pointsOf(scenario: MachineScenario): Promise<KillPoint[]> {
 }
 
 for (const scenario of MACHINE_SCENARIOS) {
-  Deno.test(`the updater killed before and after every step and file operation: ${scenario.name}`, async () => {
+  Deno.test(`the updater survives a kill before and after each step and file operation: ${scenario.name}`, async () => {
     const points = await pointsOf(scenario);
     for (const point of points) {
       for (const times of [1, LIVES_KILLED]) {

@@ -200,7 +200,7 @@ Deno.test("a failed upgrade's archives are deleted but its result is kept; each 
 
 const KERNELS = ["25", "26", "28"].map((abi) => `ii linux-image-6.1.0-${abi}-amd64 6.1.${abi}-1`).join("\n");
 
-Deno.test("removeOldKernels() asks apt where there is an old one, removes what both find, and never fails", async () => {
+Deno.test("removeOldKernels() asks apt if an old kernel exists, removes what both find, and never fails", async () => {
   const attemptId = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
   const path = `/state/system-upgrade/fleet-system-upgrade-kernels-${attemptId}`;
   const unused = "Remv linux-image-6.1.0-25-amd64 [6.1.25-1]\nRemv lab-unused [1]\n" +
