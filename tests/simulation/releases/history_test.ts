@@ -4,12 +4,12 @@ import { historyFilter, type RolloutHistoryRecord } from "../../../contracts/his
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { ARTIFACT, digest, release } from "../../../testing/samples/operator_samples.ts";
-import { NAME, ReleaseWorld } from "./release_world.ts";
+import { NAME, SimulatedFleet } from "./simulated_fleet.ts";
 
 /** Long enough for an upgrade, and for the history to follow. */
 const SETTLE_S = 25;
 
-async function recorded({ broker }: ReleaseWorld): Promise<RolloutHistoryRecord[]> {
+async function recorded({ broker }: SimulatedFleet): Promise<RolloutHistoryRecord[]> {
   const history = new MemoryBucket(broker.connect(), BUCKETS.taskHistory);
   const entries = await snapshotMap(history, historyFilter("rollout", NAME));
   return Array.from(entries.values(), ({ value }) => JSON.parse(new TextDecoder().decode(value)));
@@ -23,7 +23,7 @@ const OPERATORS = {
 
 for (const [who, { lagsMs, restarts }] of Object.entries(OPERATORS)) {
   Deno.test(`outcomes stay as they happened when devices try another release and come back, with ${who}`, async () => {
-    await using world = new ReleaseWorld();
+    await using world = new SimulatedFleet();
     await world.add("d1");
     const bad = await world.add("d2", { rollsBack: "1.1.0" });
     await world.apply();

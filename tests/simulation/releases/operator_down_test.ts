@@ -2,10 +2,10 @@ import { assertEquals } from "@std/assert";
 import { readFleetView } from "../../../fleet/status/read_view.ts";
 import { statusReport } from "../../../fleet/status/report.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
-import { ReleaseWorld } from "./release_world.ts";
+import { SimulatedFleet } from "./simulated_fleet.ts";
 
 Deno.test("status notices that the operator of an idle fleet has stopped, and that one is back", async () => {
-  await using world = new ReleaseWorld();
+  await using world = new SimulatedFleet();
   const device = await world.add("d1");
   const fleet = busFleet(world.broker.connect(), world.store, () => world.clock.nowMs());
   const urgencyAfter = async (seconds: number) => {

@@ -7,7 +7,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
-import { ReleaseWorld } from "./release_world.ts";
+import { SimulatedFleet } from "./simulated_fleet.ts";
 
 const SEEDS = Number(Deno.env.get("HARMONY_MODEL_SEEDS") ?? 16);
 const SOAK_S = 6;
@@ -16,7 +16,7 @@ const STORIES = ["good", "bad canary", "bad elsewhere", "partly bad"] as const;
 async function runModel(seed: number, story: (typeof STORIES)[number]): Promise<void> {
   const random = seededRandom(seed);
   const below = (count: number) => Math.floor(random() * count);
-  await using world = new ReleaseWorld();
+  await using world = new SimulatedFleet();
   const { clock, devices } = world;
   const maxInFlight = story === "bad elsewhere" || below(3) > 0 ? 1 + below(4) : undefined;
   const badShare = { "good": 0, "bad canary": 0, "bad elsewhere": 1, "partly bad": 0.4 }[story];

@@ -5,25 +5,25 @@ import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
-import { type ModelDevice, NAME, ReleaseWorld } from "./release_world.ts";
+import { type ModelDevice, NAME, SimulatedFleet } from "./simulated_fleet.ts";
 
-function test(title: string, body: (world: ReleaseWorld) => Promise<void>): void {
+function test(title: string, body: (world: SimulatedFleet) => Promise<void>): void {
   Deno.test(title, async () => {
-    await using world = new ReleaseWorld();
+    await using world = new SimulatedFleet();
     await body(world);
   });
 }
 
-async function addMany(world: ReleaseWorld, count: number, changes: Partial<ModelDevice> = {}): Promise<void> {
+async function addMany(world: SimulatedFleet, count: number, changes: Partial<ModelDevice> = {}): Promise<void> {
   for (let index = 0; index < count; index++) await world.add(`d${world.devices.length}`, changes);
 }
 
-async function edit({ store }: ReleaseWorld, name: string, labels: Record<string, string>, groups = ["edge"]) {
+async function edit({ store }: SimulatedFleet, name: string, labels: Record<string, string>, groups = ["edge"]) {
   const version = (await store.get("Device", name))?.metadata.resourceVersion ?? "";
   assert((await store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
 }
 
-async function start(world: ReleaseWorld, spec: Parameters<ReleaseWorld["apply"]>[0] = {}) {
+async function start(world: SimulatedFleet, spec: Parameters<SimulatedFleet["apply"]>[0] = {}) {
   await world.apply(spec);
   return await world.operator();
 }

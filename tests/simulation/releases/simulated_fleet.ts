@@ -40,7 +40,7 @@ export class ModelDevice {
   running: { readonly attempt: AgentUpgradeAttempt; leftS: number } | undefined;
   #ageS = 0;
 
-  constructor(readonly id: string, readonly world: ReleaseWorld) {}
+  constructor(readonly id: string, readonly world: SimulatedFleet) {}
 
   /** Starts a new agent process. */
   restart(): void {
@@ -122,7 +122,7 @@ export interface OperatorFaults {
   readonly latencyMs?: () => number;
 }
 
-export class ReleaseWorld implements AsyncDisposable {
+export class SimulatedFleet implements AsyncDisposable {
   readonly clock = new FakeClock();
   readonly broker = new MemoryBroker(() => this.clock.nowMs());
   readonly store = new EmbeddedStore(new MemoryBucket(this.broker.connect(), BUCKETS.resources));
