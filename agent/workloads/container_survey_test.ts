@@ -320,7 +320,7 @@ Deno.test("a container with a damaged image comes back if its next version fails
     }
   }));
 
-Deno.test("a new version with the same damaged layer replaces a container only once it cannot run", () =>
+Deno.test("a container is replaced by a version with the same damaged layer only once it cannot run", () =>
   sharingDamage([], async (world, id) => {
     desire(world, app({ image: TWO }));
     world.begin();

@@ -97,7 +97,7 @@ function testWrites(test: RegisterTest): void {
     assert((await bucket.delete("never-written")).ok);
   });
 
-  test("only one of two writers of the same revision wins", async (world) => {
+  test("only one concurrent writer of a revision wins", async (world) => {
     const bucket = await infoBucket(world);
     const revision = await bucket.put("a", bytes("0"));
     const results = await Promise.all(
