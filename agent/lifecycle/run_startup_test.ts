@@ -10,7 +10,7 @@ Deno.test("judgeVersion() requires the target in activating", () => {
   assertEquals(judge("1.0.0", "activating"), "wrong");
 });
 
-Deno.test("judgeVersion() only reports a difference in every other phase", () => {
+Deno.test("judgeVersion() reports a mismatch without failing in every other phase", () => {
   assertEquals(judge("2.0.0", "committed"), "fits");
   assertEquals(judge("1.0.0", "committed"), "differs");
   for (const phase of ["preparing", "rolling-back", "failed", "rollback-failed"] as const) {

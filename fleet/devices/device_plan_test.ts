@@ -44,7 +44,7 @@ function conditions(vitals: Record<string, unknown>): string[] | undefined {
   return status.conditions?.map(({ type, status, reason, message }) => `${type} ${status} ${reason}: ${message}`);
 }
 
-Deno.test("planDevice() shows a login that others can read as a condition, while the device says so", () => {
+Deno.test("planDevice() shows an unencrypted login as a condition, while the device says so", () => {
   assertEquals(conditions({}), undefined);
   assertEquals(conditions({ loginInClear: false }), undefined);
   assertEquals(conditions({ loginInClear: true }), [

@@ -108,7 +108,7 @@ Deno.test("an invalid body is reported with its field", () => {
 });
 
 for (const [excess, accepted] of [[-1, true], [0, true], [1, false]] as const) {
-  Deno.test(`a journal of the byte limit ${excess < 0 ? excess : `+${excess}`} is ${accepted ? "taken" : "refused"}`, () => {
+  Deno.test(`a journal at the byte limit ${excess < 0 ? excess : `+${excess}`} is ${accepted ? "taken" : "refused"}`, () => {
     const empty = { ...SAMPLE, body: { name: "", counts: [] } };
     const frameBytes = encodeJournal(empty, JOURNAL_MAX_BYTES).byteLength;
     const content = { ...empty, body: { name: "x".repeat(JOURNAL_MAX_BYTES + excess - frameBytes), counts: [] } };

@@ -24,7 +24,7 @@ Deno.test("hex() can be called before the end and more than once", () => {
 });
 
 for (const [excess, accepted] of [[-1, true], [0, true], [1, false]] as const) {
-  Deno.test(`a stream of the byte limit ${excess < 0 ? excess : `+${excess}`} is ${accepted ? "taken" : "refused"}`, () => {
+  Deno.test(`a stream at the byte limit ${excess < 0 ? excess : `+${excess}`} is ${accepted ? "taken" : "refused"}`, () => {
     const digest = new Sha256Stream(100);
     digest.update(new Uint8Array(60));
     const rest = new Uint8Array(40 + excess);

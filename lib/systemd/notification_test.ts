@@ -39,7 +39,7 @@ for (const chars of [STATUS_TEXT_MAX_CHARS - 1, STATUS_TEXT_MAX_CHARS, STATUS_TE
 }
 
 for (const [excess, read] of [[-1, true], [0, true], [1, false]] as const) {
-  Deno.test(`a datagram of the byte limit ${excess < 0 ? excess : `+${excess}`} is ${read ? "read" : "ignored"}`, () => {
+  Deno.test(`a datagram at the byte limit ${excess < 0 ? excess : `+${excess}`} is ${read ? "read" : "ignored"}`, () => {
     const bytes = ENCODER.encode("READY=1\n".padEnd(NOTIFY_MESSAGE_MAX_BYTES + excess, "x"));
     assertEquals(decodeNotification(bytes), read ? { ready: true } : null);
   });

@@ -52,7 +52,7 @@ async function assertNextAttemptWorks(what: string, device: SimulatedDevice, pha
 }
 
 for (const scenario of SCENARIOS) {
-  Deno.test(`killed before and after every effect and file operation: ${scenario.name}`, async () => {
+  Deno.test(`the updater survives a kill around each effect and file operation: ${scenario.name}`, async () => {
     const points = await pointsOf(scenario);
     for (const point of points) {
       await killAt(scenario, point, 1);
