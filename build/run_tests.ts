@@ -7,6 +7,7 @@
 import { cpus } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { LAB_VARIABLE } from "../tests/lab/lab_machine.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { sourcePaths } from "./source_tree.ts";
@@ -112,10 +113,16 @@ async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: 
   const logPath = await Deno.makeTempFile({ dir: reportDir });
   const reportPath = `${logPath}.xml`;
   const test = [Deno.execPath(), "test", "--quiet", "--allow-all", "--permit-no-files", `--junit-path=${reportPath}`];
+  let files = shard.files;
+  if (shard.asOneModule) {
+    const imports = files.map((file) => `import ${JSON.stringify(pathToFileURL(join(REPOSITORY_ROOT, file)))};\n`);
+    await Deno.writeTextFile(`${logPath}.ts`, imports.join(""));
+    files = [`${logPath}.ts`];
+  }
   // Output is held back so that shards do not interleave. A pipe would stay open for as long as a leaked server lives.
   const script = jobs === 1 ? 'exec "$@"' : 'exec "$@" >"$0" 2>&1';
   const child = new Deno.Command("sh", {
-    args: ["-c", script, logPath, ...test, ...denoArgs, ...shard.args],
+    args: ["-c", script, logPath, ...test, ...denoArgs, "--config=deno.json", ...shard.flags, ...files],
     cwd: REPOSITORY_ROOT,
     stdin: "null",
   }).spawn();

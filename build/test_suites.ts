@@ -12,8 +12,11 @@ export interface Shard {
   readonly name: string;
   /** The shards of one folder share a line of progress. */
   readonly folder: string;
-  /** Arguments of `deno test` after the common ones: flags and files. */
-  readonly args: readonly string[];
+  /** Flags of `deno test` after the common ones. */
+  readonly flags: readonly string[];
+  readonly files: readonly string[];
+  /** Whether the files run as one module. Deno otherwise loads their imports anew for each, which outlasts a unit test. */
+  readonly asOneModule: boolean;
 }
 
 export interface TestSuite {
@@ -49,7 +52,7 @@ export function isDocumented(path: string): boolean {
 export function testSuites(paths: readonly string[], withExamples: readonly string[]): TestSuite[] {
   const tests = Object.groupBy(paths.filter(isTest), suiteOf);
   const suites: TestSuite[] = [
-    { name: "unit", shards: shard("unit", ["--no-check", "--parallel"], tests.unit), quick: true },
+    { name: "unit", shards: unitShards(tests.unit), quick: true },
     // `./dev check` covers every file, but not the examples.
     { name: "doc", shards: shard("doc", ["--doc"], withExamples.filter(isDocumented)), quick: true },
     ...Object.keys(SLOW_SUITES).map((name) => ({ name, shards: slowShards(name, tests[name]), quick: false })),
@@ -57,14 +60,31 @@ export function testSuites(paths: readonly string[], withExamples: readonly stri
   return suites.filter((suite) => suite.shards.length > 0);
 }
 
+/** A process for each top folder. */
+function unitShards(files: readonly string[] = []): Shard[] {
+  return [...Map.groupBy(files, (file) => file.replace(/\/.*/, ""))].flatMap(([top, inTop]) =>
+    shard(`unit tests of ${top}`, ["--no-check"], inTop).map((shard) => ({
+      ...shard,
+      folder: "unit",
+      asOneModule: true,
+    }))
+  );
+}
+
 /** A process for each file, so that no folder runs alone at the end. The lab boots one device at a time. */
 function slowShards(suite: string, files: readonly string[] = []): Shard[] {
   if (suite === "lab") return shard(suite, ["--no-check"], files);
-  return files.map((file) => ({ name: file, folder: dirname(file), args: ["--no-check", file] }));
+  return files.map((file) => ({
+    name: file,
+    folder: dirname(file),
+    flags: ["--no-check"],
+    files: [file],
+    asOneModule: false,
+  }));
 }
 
 function shard(name: string, flags: readonly string[], files: readonly string[] = []): Shard[] {
-  return files.length === 0 ? [] : [{ name, folder: name, args: [...flags, ...files] }];
+  return files.length === 0 ? [] : [{ name, folder: name, flags, files, asOneModule: false }];
 }
 
 function isTest(path: string): boolean {

@@ -18,37 +18,20 @@ const TREE = [
 const EXAMPLES = ["mod.ts", "contracts/ids_test.ts", "lib/log.ts", "tests/simulation/crash/matrix.ts"];
 
 Deno.test("testSuites() sorts every test into one suite, and finds the documented files", () => {
-  assertEquals(testSuites(TREE, EXAMPLES), [
-    {
-      name: "unit",
-      shards: [{
-        name: "unit",
-        folder: "unit",
-        args: [
-          "--no-check",
-          "--parallel",
-          "contracts/ids_test.ts",
-          "testing/fakes/clock_test.ts",
-          "tests/architecture/rules_test.ts",
-        ],
-      }],
-      quick: true,
-    },
-    { name: "doc", shards: [{ name: "doc", folder: "doc", args: ["--doc", "mod.ts", "lib/log.ts"] }], quick: true },
-    {
-      name: "simulation",
-      shards: [{
-        name: "tests/simulation/crash/matrix_test.ts",
-        folder: "tests/simulation/crash",
-        args: ["--no-check", "tests/simulation/crash/matrix_test.ts"],
-      }, {
-        name: "tests/simulation/tasks/model_test.ts",
-        folder: "tests/simulation/tasks",
-        args: ["--no-check", "tests/simulation/tasks/model_test.ts"],
-      }],
-      quick: false,
-    },
+  const suites = testSuites(TREE, EXAMPLES);
+  assertEquals(suites.map(({ name, quick, shards }) => [name, quick, shards.map((shard) => shard.files)]), [
+    ["unit", true, [["contracts/ids_test.ts"], ["testing/fakes/clock_test.ts"], ["tests/architecture/rules_test.ts"]]],
+    ["doc", true, [["mod.ts", "lib/log.ts"]]],
+    ["simulation", false, [["tests/simulation/crash/matrix_test.ts"], ["tests/simulation/tasks/model_test.ts"]]],
   ]);
+  assertEquals(
+    suites.map(({ shards }) => shards.map(({ folder, flags, asOneModule }) => [folder, ...flags, asOneModule]).at(-1)),
+    [
+      ["unit", "--no-check", true],
+      ["doc", "--doc", false],
+      ["tests/simulation/tasks", "--no-check", false],
+    ],
+  );
 });
 
 Deno.test("testSuites() leaves out suites without tests", () => {
