@@ -4,7 +4,7 @@
  * The folder holds private keys and certificates that expire, so it is not recorded: the release's own `fleetctl` makes it.
  */
 import { assertEquals, assertObjectMatch, assertStringIncludes } from "@std/assert";
-import { buildScript } from "../../build/script_form.ts";
+import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { collectionPath } from "../../fleet/stores/kubernetes/objects.ts";
@@ -42,7 +42,7 @@ testWithRelease("a control plane's folder keeps serving its devices, before and 
   await earlierFleetctl(release, `device enroll device-1 --dir ${dir} --out ${files}`);
   const server = await startNatsServer({ directory: dir, jetStream: false, config: "include nats-1/nats.conf" });
   stack.defer(() => server.stop());
-  const { path } = await buildScript({ program: "fleet-operator", version: "1.0.0", outPath: `${base}/operator` });
+  const path = await keptScript("fleet-operator");
   const startOperator = () =>
     startChild({ command: [path, "--config", `${dir}/operator/operator.json`], logFile: `${base}/operator.log` });
   let operator = startOperator();
@@ -125,7 +125,7 @@ testWithRelease("custom resources stay readable and valid under today's CRDs", a
   await runWell(earlier, importing);
 
   await applyCrds(`${import.meta.dirname}/../..`);
-  const today = await FleetctlProgram.create(setup);
+  const today = await FleetctlProgram.create({ ...setup, program: await keptScript("fleetctl") });
   await runWell(today, ["label", "devices", "device-1", "added=today", "--yes"]);
   await runWell(today, importing);
   for (const program of [today, earlier]) {

@@ -1,5 +1,6 @@
 /** Scripts that drive `fleetctl` of the earlier release go on working: command lines, exit codes, and JSON. */
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
+import { keptScript } from "../../testing/builds/kept_script.ts";
 import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
@@ -118,7 +119,7 @@ function read(json: string) {
 Deno.test("fleetctl ends with the exit codes of the earlier release", async () => {
   await using fleet = await Fleet.start({ deviceIds: [] });
   await new StoredRelease(nameOf(FIRST_RELEASE)).putInto(fleet.bus);
-  const fleetctl = await FleetctlProgram.create(operatorLogin(fleet));
+  const fleetctl = await FleetctlProgram.create({ ...operatorLogin(fleet), program: await keptScript("fleetctl") });
   // It has no manifests, and a device could fetch nothing from it.
   const registry = new URL(fleet.host.answer("/", { kind: "file", bytes: new Uint8Array() })).host;
   await Promise.all(EXIT_CODES.map(async ([line, expected]) => {
@@ -134,7 +135,7 @@ testWithRelease(
     await using fleet = await Fleet.start({ deviceIds: [] });
     await new StoredRelease(name).putInto(fleet.bus);
     const login = operatorLogin(fleet);
-    const today = await FleetctlProgram.create(login);
+    const today = await FleetctlProgram.create({ ...login, program: await keptScript("fleetctl") });
     const earlier = await FleetctlProgram.create({ ...login, program: programs.fleetctl.path });
     for (const line of [...READINGS, ...name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
       const args = [...line.split(" "), "--output", "json"];

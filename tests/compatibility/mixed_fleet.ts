@@ -5,6 +5,7 @@
  * @module
  */
 import type { BuiltScript } from "../../build/script_form.ts";
+import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
@@ -58,6 +59,7 @@ export class MixedFleet implements AsyncDisposable {
     await using undo = new AsyncDisposableStack();
     const sockets = await Deno.makeTempDir({ prefix: "engines-" });
     undo.defer(() => Deno.remove(sockets, { recursive: true }));
+    const updater = [await keptScript("fleet-updater")];
     const engines = new Map<string, FakeEngine>();
     const changes: Record<string, Partial<DeviceSetup>> = {};
     for (const [id, change] of Object.entries(devices)) {
@@ -67,7 +69,7 @@ export class MixedFleet implements AsyncDisposable {
       const podmanSocket = `${sockets}/${id}.sock`;
       const server = serveEngine(engine, podmanSocket);
       undo.defer(() => server.shutdown());
-      changes[id] = { podmanSocket, ...change };
+      changes[id] = { podmanSocket, updater, ...change };
     }
     const fleet = undo.use(
       await Fleet.start({
@@ -85,12 +87,12 @@ export class MixedFleet implements AsyncDisposable {
         await FleetOperator.create({
           ...login,
           fleetSize: 10,
-          ...(operator === undefined ? {} : { program: operator.path }),
+          program: operator?.path ?? await keptScript("fleet-operator"),
         }),
       ),
       fleetctl: await FleetctlProgram.create({
         ...login,
-        ...(fleetctl === undefined ? {} : { program: fleetctl.path }),
+        program: fleetctl?.path ?? await keptScript("fleetctl"),
       }),
     };
     parts.operator.start();

@@ -1,5 +1,6 @@
 /** The operator of the earlier release beside today's agents and `fleetctl`, and the two operators after one another. */
 import { assertEquals, assertStringIncludes } from "@std/assert";
+import { keptScript } from "../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { CANARY_LABEL, CANARY_VALUE, isTerminalRun } from "../../contracts/task_run.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
@@ -21,7 +22,12 @@ async function startFleet(release: EarlierRelease, deviceIds: readonly string[])
   const devices = Object.fromEntries(deviceIds.map((id) => [id, {}]));
   const mixed = await MixedFleet.start({ devices, operator: programs["fleet-operator"], accounts });
   const login = operatorLogin(mixed.fleet);
-  const today = await FleetOperator.create({ ...login, name: "today", fleetSize: 10 });
+  const today = await FleetOperator.create({
+    ...login,
+    name: "today",
+    fleetSize: 10,
+    program: await keptScript("fleet-operator"),
+  });
   const earlierFleetctl = await FleetctlProgram.create({ ...login, program: programs.fleetctl.path });
   return {
     mixed,

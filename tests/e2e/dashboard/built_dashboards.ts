@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { buildScript } from "../../../build/script_form.ts";
+import { keptScript } from "../../../testing/builds/kept_script.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
 import { type RunningDashboard, startDashboard } from "../../../testing/fleetctl/fleetctl_program.ts";
@@ -15,20 +15,16 @@ export const MARKUP = `"'></title></textarea><img class=injected src=x>&amp;`;
 
 const BATCH = 1_000;
 
-async function built({ dir }: ControlPlane, program: "fleetctl" | "fleet-operator"): Promise<string> {
-  return (await buildScript({ program, version: "1.0.0", outPath: `${dir}/${program}` })).path;
-}
-
 export async function teamDashboard(plane: ControlPlane, settings: object = {}): Promise<RunningDashboard> {
   const generated = JSON.parse(await Deno.readTextFile(`${plane.dir}/dashboard/dashboard.json`));
   const file = `${plane.dir}/${crypto.randomUUID()}`;
   await Deno.writeTextFile(file, JSON.stringify({ ...generated, port: 0, ...settings }));
-  return await startDashboard([await built(plane, "fleet-operator"), "dashboard", "--config", file], `${file}.log`);
+  return await startDashboard([await keptScript("fleet-operator"), "dashboard", "--config", file], `${file}.log`);
 }
 
 export async function personalDashboard(plane: ControlPlane, login = "admins/admin"): Promise<RunningDashboard> {
   const folder = `${plane.dir}/${login}`;
-  const command = [await built(plane, "fleetctl"), "--config", `${folder}/fleetctl.json`, "dashboard"];
+  const command = [await keptScript("fleetctl"), "--config", `${folder}/fleetctl.json`, "dashboard"];
   return await startDashboard(["env", `FLEETCTL_AUTHOR=${MARKUP}`, ...command], `${folder}/dashboard.log`);
 }
 
