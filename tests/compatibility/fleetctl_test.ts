@@ -73,7 +73,7 @@ wait devices --all --for condition=Ready
 wait devices --selector a=b --for delete
 `.trim().split("\n");
 
-Deno.test("every command and option of the earlier fleetctl is taken", async () => {
+Deno.test("every command and option of the earlier fleetctl is accepted", async () => {
   for (const line of LINES) {
     assertEquals((await parseLine(line)).kind, /^(?:completion|version --client) /.test(line) ? "text" : "run", line);
   }
@@ -116,7 +116,7 @@ function read(json: string) {
   return JSON.parse(json, (key, value) => key === "ageMs" || key === "advice" ? typeof value : value);
 }
 
-Deno.test("fleetctl ends with the exit codes of the earlier release", async () => {
+Deno.test("fleetctl exits with the exit codes of the earlier release", async () => {
   await using fleet = await Fleet.start({ deviceIds: [] });
   await new StoredRelease(nameOf(FIRST_RELEASE)).putInto(fleet.bus);
   const fleetctl = await FleetctlProgram.create({ ...operatorLogin(fleet), program: await keptScript("fleetctl") });
@@ -130,7 +130,7 @@ Deno.test("fleetctl ends with the exit codes of the earlier release", async () =
 });
 
 testWithRelease(
-  "fleetctl prints for scripts all that the earlier one printed, of what it has stored",
+  "fleetctl's machine-readable output keeps everything that the earlier one printed",
   async ({ name, programs }) => {
     await using fleet = await Fleet.start({ deviceIds: [] });
     await new StoredRelease(name).putInto(fleet.bus);

@@ -79,7 +79,7 @@ testWithRelease("today's devices work with the earlier operator, and operators f
   assertEquals(await device.selectedVersion(), "2.0.0");
 });
 
-testWithRelease("a run that one operator has begun is brought to its end by the other one", async (release) => {
+testWithRelease("a run that one operator began is finished by the other", async (release) => {
   await using fleet = await startFleet(release, []);
   const { earlier, earlierFleetctl, mixed, today } = fleet;
   const { bus } = mixed.fleet;
