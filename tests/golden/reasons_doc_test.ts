@@ -55,10 +55,10 @@ Deno.test("docs/reference/wire/ explains every reason of a system upgrade, each 
   const start = page.indexOf("<!-- table: system reasons -->");
   const rows = (page.slice(start).split("\n\n")[0] ?? "").split("\n").slice(3);
   const classes = new Map(
-    rows.map((row) => row.split("|").map((cell) => cell.replaceAll("`", "").trim()).slice(1, 3)) as [
-      string,
-      string,
-    ][],
+    rows.flatMap((row) => {
+      const [, reasons = "", failureClass = ""] = row.split("|");
+      return all(reasons, /`(\w+)`/g).map((reason) => [reason, failureClass.trim()]);
+    }),
   );
   for (const [reason, failureClass] of Object.entries(UPDATER_FAILURES)) {
     assertEquals([reason, classes.get(reason)], [reason, failureClass]);
