@@ -150,6 +150,8 @@ export class PodmanService {
       CONTAINERS_CONF: `${this.directory}/containers.conf`,
       CONTAINERS_REGISTRIES_CONF: `${this.directory}/registries.conf`,
       TMPDIR: `${this.directory}/tmp`,
+      // For its version, Podman has dpkg search every installed package several times. Here it finds none, at once.
+      DPKG_ADMINDIR: `${this.directory}/tmp`,
     };
   }
 
