@@ -18,7 +18,8 @@ const UNUSED_FEATURES = [
   // The browser's own controls are web pages, which cost more than ours.
   ...["InitialWebUI", "PreloadTopChromeWebUI", "WebUIReloadButton"],
   ...["WebUIOmniboxAimPopup", "WebUIOmniboxFullPopup", "WebUIOmniboxPopup"],
-  "SpareRendererForSitePerProcess",
+  // Without these, one renderer and one frame serve all pages of a test.
+  ...["ProactivelySwapBrowsingInstance", "RenderDocument", "SpareRendererForSitePerProcess"],
 ];
 
 export function launchBrowser(): Promise<Browser> {
