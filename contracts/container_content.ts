@@ -123,3 +123,14 @@ function contentsText({ containers }: PodmanV0): string {
     Object.fromEntries(containers.map((container) => [container.name, containerContent(container)])),
   );
 }
+
+/**
+ * Whether a device takes back a workload that keeps crashing soon after a change. By default it does not if the workload
+ * writes to a volume, because the previous program may not read data that the new one has migrated.
+ */
+export function rollsBack(
+  { containers }: { readonly containers: readonly WorkloadContainer[] },
+  rollBack?: boolean,
+): boolean {
+  return rollBack ?? containers.every(({ volumes = [] }) => volumes.every(({ readOnly }) => readOnly));
+}

@@ -6,7 +6,7 @@
  *
  * @module
  */
-import { type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { needsLaterAgent } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, uuid } from "./formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "./limits.ts";
@@ -101,6 +101,8 @@ const header = {
   deploymentId: uuid,
   name: resourceName,
   generation: integer(1),
+  revision: optional(integer(1)),
+  rollBack: optional(flag),
 };
 
 /** Decodes the header common to all desired-state entries. */
@@ -113,6 +115,10 @@ export type DesiredEntry = {
   readonly name: string;
   /** Generation of the deployment's spec. */
   readonly generation: number;
+  /** Raised to let a device try again what it has rolled back. Default 1. */
+  readonly revision?: number;
+  /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
+  readonly rollBack?: boolean;
 };
 
 /**
@@ -128,6 +134,10 @@ export type DesiredDeployment = {
   readonly name: string;
   /** Generation of the deployment's spec. */
   readonly generation: number;
+  /** Raised to let a device try again what it has rolled back. Default 1. */
+  readonly revision?: number;
+  /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
+  readonly rollBack?: boolean;
   readonly podmanV0: PodmanV0;
 };
 
@@ -168,6 +178,7 @@ export const DEPLOYMENT_REASONS = [
   "ContainerFailed",
   "ContainerPaused",
   "ContainerBusy",
+  "RolledBack",
   "UnknownWorkload",
   "InvalidWorkload",
   "EntryUnreadable",
@@ -191,7 +202,12 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   reason: optional(reason),
   error: optional(detail),
   containers: list(
-    object({ name: containerName, state: oneOf(CONTAINER_STATES), reason: optional(reason) }),
+    object({
+      name: containerName,
+      state: oneOf(CONTAINER_STATES),
+      reason: optional(reason),
+      restarts: optional(integer(0)),
+    }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
   since: instant,
@@ -213,7 +229,13 @@ export type DeploymentStatus = {
   /** Latest error, with the container's name. */
   readonly error?: string;
   /** In the order of the deployment. */
-  readonly containers: { readonly name: string; readonly state: ContainerState; readonly reason?: string }[];
+  readonly containers: {
+    readonly name: string;
+    readonly state: ContainerState;
+    readonly reason?: string;
+    /** How often it has restarted since it last ran steadily. */
+    readonly restarts?: number;
+  }[];
   /** When the deployment entered this phase. */
   readonly since: string;
   readonly updatedAt: string;
