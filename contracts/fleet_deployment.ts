@@ -8,11 +8,12 @@
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { needsLaterAgent } from "./container_content.ts";
-import { detail, deviceId, instant, reason, resourceName, uuid } from "./formats.ts";
-import { DEPLOYMENT_CONTAINERS_MAX } from "./limits.ts";
+import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "./formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
 import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
+import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
 import { described } from "./schema.ts";
 import { waitForOffline } from "./spec_fields.ts";
 
@@ -21,23 +22,54 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
   allowedGroups,
   targetSelector,
   podmanV0,
+  revision: described("Raise it to start the rollout over. By default 1.", optional(integer(1))),
+  paused: described("While true, no further device gets the workload.", optional(flag)),
+  soakSeconds: described(
+    "How long the first devices must run the workload without a restart. By default, for two more heartbeats.",
+    optional(integer(0, SOAK_MAX_S)),
+  ),
+  maxInFlight: described(
+    "How many online devices may change at once. By default only the waves limit that.",
+    optional(integer(1, IN_FLIGHT_MAX)),
+  ),
+  rollBack: described(
+    "Whether a device takes back a workload that keeps crashing. By default it does, unless a volume is writable.",
+    optional(flag),
+  ),
   waitForOffline,
+  acknowledgedHold: described(
+    "Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does.",
+    optional(shortText),
+  ),
 });
 /** The spec of a deployment. */
 export type FleetDeploymentSpec = {
   readonly allowedGroups: string[];
   readonly targetSelector: TargetSelector;
   readonly podmanV0: PodmanV0;
+  readonly revision?: number;
+  readonly paused?: boolean;
+  readonly soakSeconds?: number;
+  readonly maxInFlight?: number;
+  readonly rollBack?: boolean;
   readonly waitForOffline?: boolean;
+  readonly acknowledgedHold?: string;
 };
 
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
 export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   targets: described("Devices that it is placed on.", integer(0)),
-  ready: described("Targets that report 'ready' for their desired generation.", integer(0)),
-  failed: described("Targets that report 'failed' for their desired generation.", integer(0)),
-  pending: described("All other targets: in progress, or yet to report.", integer(0)),
+  ready: described("Targets that report 'ready' for this workload and revision.", integer(0)),
+  failed: described("Targets that report 'failed' for this workload and revision.", integer(0)),
+  pending: described("All other targets: waiting for their turn, in progress, or yet to report.", integer(0)),
+  waiting: described("Pending targets that have not been given this workload yet.", optional(integer(0))),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
+  rollout: described("The rollout's progress, and what holds it.", optional(rolloutStatus)),
+  workloadGeneration: described("The generation that brought this workload and revision.", optional(integer(1))),
+  lastGoodGeneration: described(
+    "The generation of the last workload that was rolled out well. Devices that join get it until their turn.",
+    optional(integer(1)),
+  ),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -47,7 +79,11 @@ export type FleetDeploymentStatus = {
   readonly ready: number;
   readonly failed: number;
   readonly pending: number;
+  readonly waiting?: number;
   readonly lastError?: string;
+  readonly rollout?: RolloutStatus;
+  readonly workloadGeneration?: number;
+  readonly lastGoodGeneration?: number;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };

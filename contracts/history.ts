@@ -1,15 +1,17 @@
 /**
- * What `task-history` keeps about releases and schedules, and the parts that the records of runs share.
+ * What `task-history` keeps about releases, deployments and schedules, and the parts that the records of runs share.
  *
  * Their keys have several tokens, so a reader that lists the runs with `*` never sees them.
  *
  * @module
  */
-import { type AgentReleaseSpec, agentReleaseSpec } from "./agent_release.ts";
+import { type AgentReleaseSpec, agentReleaseSpec, type ReleaseArtifact, releaseArtifact } from "./agent_release.ts";
 import { type Decoder, flag, integer, list, object, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
+import { type FleetDeploymentSpec, fleetDeploymentSpec } from "./fleet_deployment.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid, version } from "./formats.ts";
-import { HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "./limits.ts";
+import { HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX, RELEASE_ARTIFACTS_MAX } from "./limits.ts";
+import { type PodmanV0, podmanV0 } from "./podman_workload.ts";
 
 /** Schema version of the documents in this file. */
 export const HISTORY_SCHEMA = 1;
@@ -35,13 +37,11 @@ export type FailureReason = {
   readonly error?: string;
 };
 
-/** Decodes how far one version and revision of a release got. */
-export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
+const rollout = {
   schema: integer(1),
   name: resourceName,
   uid: uuid,
   generation: integer(1),
-  version,
   revision: integer(1),
   targets: integer(0),
   current: integer(0),
@@ -54,14 +54,29 @@ export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
   progress: progressCurve,
   startedAt: instant,
   end: optional(object({ reason, at: instant })),
+  good: optional(flag),
+  artifacts: optional(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1)),
+  podmanV0: optional(podmanV0),
+};
+
+/** Decodes how far one version and revision of a release got. */
+export const rolloutHistoryRecord: Decoder<RolloutHistoryRecord> = object({
+  ...rollout,
+  version,
 });
-/** How far one version and revision of a release got. */
+/** Decodes how far one workload and revision of a deployment got. */
+export const deploymentRolloutRecord: Decoder<RolloutHistoryRecord> = object({
+  ...rollout,
+  version: shortText,
+});
+/** How far one version and revision of a release or deployment got. */
 export type RolloutHistoryRecord = {
   readonly schema: number;
   readonly name: string;
   readonly uid: string;
-  /** The release's generation when the rollout was first recorded. */
+  /** The resource's generation when the rollout was first recorded. */
   readonly generation: number;
+  /** Of a deployment, a short digest of its workload. */
   readonly version: string;
   readonly revision: number;
   readonly targets: number;
@@ -76,6 +91,12 @@ export type RolloutHistoryRecord = {
   readonly startedAt: string;
   /** `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
   readonly end?: { readonly reason: string; readonly at: string };
+  /** Whether it passed its soak and reached its devices without being held. Earlier operators did not record it. */
+  readonly good?: boolean;
+  /** What a release rolled out. Earlier operators did not record it. */
+  readonly artifacts?: ReleaseArtifact[];
+  /** What a deployment rolled out, unless that is too large for a record. */
+  readonly podmanV0?: PodmanV0;
 };
 
 /** Decodes who made a change, as their client reported it. */
@@ -92,19 +113,36 @@ export type ChangeAuthor = {
   readonly command: string;
 };
 
-/** Decodes one change of a release's spec, or the release's deletion. */
-export const releaseChangeRecord: Decoder<ReleaseChangeRecord> = object({
+const change = {
   schema: integer(1),
   name: resourceName,
   uid: uuid,
   generation: integer(1),
   at: instant,
   author: optional(changeAuthor),
+  tooLarge: optional(flag),
+};
+
+/** Decodes one change of a release's spec, or the release's deletion. */
+export const releaseChangeRecord: Decoder<ReleaseChangeRecord> = object({
+  ...change,
   previous: optional(agentReleaseSpec),
   spec: optional(agentReleaseSpec),
 });
 /** One change or deletion of a release. */
-export type ReleaseChangeRecord = {
+export type ReleaseChangeRecord = ChangeRecord<AgentReleaseSpec>;
+
+/** Decodes one change of a deployment's spec, or the deployment's deletion. */
+export const deploymentChangeRecord: Decoder<DeploymentChangeRecord> = object({
+  ...change,
+  previous: optional(fleetDeploymentSpec),
+  spec: optional(fleetDeploymentSpec),
+});
+/** One change or deletion of a deployment. */
+export type DeploymentChangeRecord = ChangeRecord<FleetDeploymentSpec>;
+
+/** One change or deletion of a resource. */
+export type ChangeRecord<Spec> = {
   readonly schema: number;
   readonly name: string;
   readonly uid: string;
@@ -112,10 +150,12 @@ export type ReleaseChangeRecord = {
   readonly at: string;
   /** Absent if only the operator recorded the change. `at` is then when it noticed. */
   readonly author?: ChangeAuthor;
-  /** Absent for a new release, or if the writer had not seen it. */
-  readonly previous?: AgentReleaseSpec;
+  /** Absent for a new resource, if the writer had not seen it, or if there is no room for it. */
+  readonly previous?: Spec;
   /** Absent for a deletion. */
-  readonly spec?: AgentReleaseSpec;
+  readonly spec?: Spec;
+  /** Set in place of a `spec` that does not fit in a record. */
+  readonly tooLarge?: boolean;
 };
 
 /** Decodes a schedule's tick, or a request for an extra run. It has either `run` or `skipped`. */
@@ -141,7 +181,7 @@ export type TickRecord = {
 };
 
 /** The first token of a record's key. */
-export type HistoryRecordType = "rollout" | "change" | "tick";
+export type HistoryRecordType = "rollout" | "change" | "tick" | "deployment-rollout" | "deployment-change";
 
 /** A name may have dots and be too long for a key, so its digest stands in. */
 function keyPrefix(type: HistoryRecordType, name: string): string {
@@ -154,13 +194,22 @@ export function historyFilter(type: HistoryRecordType, name?: string): string {
 }
 
 /** The key of a rollout in `task-history`. */
-export function rolloutHistoryKey({ generation, name, uid }: RolloutHistoryRecord): string {
-  return `${keyPrefix("rollout", name)}.${uid}.${generation}`;
+export function rolloutHistoryKey(
+  { generation, name, uid }: RolloutHistoryRecord,
+  type: "rollout" | "deployment-rollout" = "rollout",
+): string {
+  return `${keyPrefix(type, name)}.${uid}.${generation}`;
+}
+
+/** The key of a release's change in `task-history`. */
+export function releaseChangeKey(record: ReleaseChangeRecord): string {
+  return changeKey(record, "change");
 }
 
 /** The key of a change in `task-history`. */
-export function releaseChangeKey({ generation, name, spec, uid }: ReleaseChangeRecord): string {
-  return `${keyPrefix("change", name)}.${uid}.${spec === undefined ? "deleted" : generation}`;
+export function changeKey(record: ChangeRecord<unknown>, type: "change" | "deployment-change"): string {
+  const { generation, name, spec, tooLarge, uid } = record;
+  return `${keyPrefix(type, name)}.${uid}.${spec === undefined && !tooLarge ? "deleted" : generation}`;
 }
 
 /** A day's skips with one reason share a key, so that a suspended schedule that ticks often cannot fill the bucket. */

@@ -9,14 +9,21 @@ import { decodeBytes, type Decoder } from "../contracts/codec.ts";
 import type { Heartbeat } from "../contracts/device.ts";
 import type { DeviceStatus } from "../contracts/device_resource.ts";
 import { isFleetError } from "../contracts/errors.ts";
-import type { DeploymentStatus, DesiredEntry } from "../contracts/fleet_deployment.ts";
-import type { ReleaseChangeRecord, RolloutHistoryRecord, TickRecord } from "../contracts/history.ts";
+import type { DeploymentStatus, DesiredDeployment, DesiredEntry } from "../contracts/fleet_deployment.ts";
+import type {
+  ChangeRecord,
+  DeploymentChangeRecord,
+  ReleaseChangeRecord,
+  RolloutHistoryRecord,
+  TickRecord,
+} from "../contracts/history.ts";
 import type { OperatorInfo } from "../contracts/operator_info.ts";
+import type { RolloutRecord } from "../contracts/rollout.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/system_upgrade.ts";
 import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.ts";
 import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
-import type { ResourceStore } from "./resource_store.ts";
+import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
 export type Reported<T> =
@@ -161,8 +168,16 @@ export interface FleetAccess {
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** In no particular order. */
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
+  /** What operators share about a resource's latest rollout. */
+  rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
+  /** The rollouts of one deployment name, or of all, newest first. */
+  deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
+  /** In no particular order. */
+  deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
+  /** The last workloads of a deployment that were rolled out well, newest first. The present one may be among them. */
+  goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /** Replaces the operator's record of the same change, which has no author. Unlike the reads, it throws. */
-  recordReleaseChange(record: ReleaseChangeRecord): Promise<void>;
+  recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
   /** The ticks of one schedule name, or of all, in no particular order. */
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;

@@ -159,3 +159,7 @@ export interface ResourceStore {
   /** Releases the store's own connections, if it has any. */
   close?(): void;
 }
+
+/** The kinds that are rolled out. */
+export type StagedKind = "AgentRelease" | "FleetDeployment";
+export type StagedResource = ResourceOf[StagedKind];

@@ -11,8 +11,8 @@ import { SHORT_TEXT_MAX_CHARS } from "../contracts/limits.ts";
 import { storeName } from "../fleet/access/open_store.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import { qualifiedName } from "../fleet/kinds/registry.ts";
-import { recordingStore } from "../fleet/releases/history.ts";
 import type { OnMalformed } from "../fleet/resource_store.ts";
+import { recordingStore } from "../fleet/rollout/changes.ts";
 import { onAbort } from "../lib/async.ts";
 import type { BusCore } from "../lib/bus/bus_core.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../lib/bus/clear_login.ts";
@@ -133,8 +133,13 @@ export class CommandRunner {
         const problem = `the fleet is in ${storeName(activeStore)}, but this command uses ${storeName(fleet.store)}`;
         await note(terminal, `warning: ${problem}; --namespace selects the store`);
       }
-      const warn = (name: string, problem: string) =>
-        note(terminal, `warning: the history of release/${name} will not name you as the author: ${problem}`);
+      const warn = (kind: string, name: string, problem: string) =>
+        note(
+          terminal,
+          `warning: the history of ${
+            kind === "AgentRelease" ? "release" : "deployment"
+          }/${name} will not name you as the author: ${problem}`,
+        );
       const store = recordingStore(fleet, this.#author(settings), warn);
       this.exitCode = await command({ fleet: { ...fleet, store }, malformed, terminal });
     } finally {

@@ -4,14 +4,14 @@
  * @module
  */
 import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { type BucketName, BUCKETS, deviceKey } from "../../contracts/buckets.ts";
+import { type BucketName, BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
 import type { Decoder } from "../../contracts/codec.ts";
 import { heartbeat } from "../../contracts/device.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import {
+  deploymentChangeRecord,
   historyFilter,
   OPERATOR_HEARTBEAT_KEY,
-  releaseChangeKey,
   releaseChangeRecord,
   tickRecord,
 } from "../../contracts/history.ts";
@@ -26,10 +26,14 @@ import { pastTicksIn } from "../schedules/past_ticks.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
+import { DEPLOYMENT_ROLLOUT_PREFIX } from "../../contracts/deployment_rollout.ts";
+import { rolloutRecord } from "../../contracts/rollout.ts";
+import { storedChange } from "../rollout/changes.ts";
 import {
   readBucketUsage,
   readDeployments,
   readDeviceReports,
+  readGoodWorkloads,
   readHeartbeatTimes,
   readHistory,
   readRollouts,
@@ -120,9 +124,22 @@ export function busFleet(
         found: [],
         unreadable: [],
       }),
-    recordReleaseChange: async (record) => {
+    rolloutRecord: (kind, name) =>
+      deviceDocument(BUCKETS.releaseRollout, rolloutRecord, documentMaxBytes(BUCKETS.releaseRollout))(
+        kind === "AgentRelease" ? name : DEPLOYMENT_ROLLOUT_PREFIX + name,
+      ),
+    deploymentRollouts: (name) =>
+      orUnavailable(readRollouts(bus, name, "deployment-rollout"), { found: [], unreadable: [] }),
+    deploymentChanges: (name) =>
+      orUnavailable(readHistory(bus, historyFilter("deployment-change", name), deploymentChangeRecord), {
+        found: [],
+        unreadable: [],
+      }),
+    goodWorkloads: (name, uid) => orUnavailable(readGoodWorkloads(bus, name, uid), { found: [] }),
+    recordChange: async (kind, change) => {
+      const [key, record] = storedChange(kind, change);
       const history = await bus.bucket(BUCKETS.taskHistory);
-      await history.put(releaseChangeKey(record), new TextEncoder().encode(JSON.stringify(record)));
+      await history.put(key, new TextEncoder().encode(JSON.stringify(record)));
     },
     ticks: (name) =>
       orUnavailable(readHistory(bus, historyFilter("tick", name), tickRecord), { found: [], unreadable: [] }),

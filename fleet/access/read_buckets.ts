@@ -19,7 +19,13 @@ import { defined } from "../../contracts/defined.ts";
 import { deviceInfo } from "../../contracts/device.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { historyFilter, type RolloutHistoryRecord, rolloutHistoryRecord } from "../../contracts/history.ts";
+import { GOOD_WORKLOADS_PREFIX, goodWorkloads } from "../../contracts/deployment_rollout.ts";
+import {
+  deploymentRolloutRecord,
+  historyFilter,
+  type RolloutHistoryRecord,
+  rolloutHistoryRecord,
+} from "../../contracts/history.ts";
 import {
   DEPLOYMENT_STATUS_MAX_BYTES,
   DESIRED_STATE_MAX_BYTES,
@@ -183,10 +189,22 @@ export async function readTaskHistory(bus: Bus): Promise<TaskHistory> {
   return { found, unreadable };
 }
 
-export async function readRollouts(bus: Bus, name: string | undefined): Promise<History<RolloutHistoryRecord>> {
-  const { found, unreadable } = await readHistory(bus, historyFilter("rollout", name), rolloutHistoryRecord);
+export async function readRollouts(
+  bus: Bus,
+  name: string | undefined,
+  type: "rollout" | "deployment-rollout" = "rollout",
+): Promise<History<RolloutHistoryRecord>> {
+  const decoder = type === "rollout" ? rolloutHistoryRecord : deploymentRolloutRecord;
+  const { found, unreadable } = await readHistory(bus, historyFilter(type, name), decoder);
   found.sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt) || b.generation - a.generation);
   return { found, unreadable };
+}
+
+export async function readGoodWorkloads(bus: Bus, name: string, uid: string) {
+  const entry = await (await bus.bucket(BUCKETS.releaseRollout)).get(GOOD_WORKLOADS_PREFIX + name);
+  const { entries = [] } = reportedValue(decodeEntry(entry, goodWorkloads, documentMaxBytes(BUCKETS.releaseRollout))) ??
+    {};
+  return { found: entries.filter(({ deploymentId }) => deploymentId === uid) };
 }
 
 export async function readHistory<T>(bus: Bus, filter: string, decoder: Decoder<T>) {

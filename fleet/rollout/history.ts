@@ -8,10 +8,12 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import { TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
+import { brakeApplies } from "./rollout.ts";
 import type { Tally } from "./tally.ts";
 
 /** A resource, with what tells one of its rollouts from the next. */
@@ -106,6 +108,17 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
     const reason = record === present ? "Replaced" : exists ? "Changed" : "Deleted";
     return { ...open, end: end ?? { reason, at: new Date(nowMs).toISOString() } };
   });
+}
+
+/** Whether a record is small enough for the history. */
+export function fitsHistory(record: unknown): boolean {
+  return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
+}
+
+/** Whether a rollout is one to go back to. The record of an earlier operator is judged by its counts. */
+export function wentWell({ current, failed, good, lost, quarantined, rolledBack }: RolloutHistoryRecord): boolean {
+  const bad = failed + rolledBack + quarantined + lost;
+  return good ?? (current > bad && !brakeApplies({ ended: current + bad, failed: bad }));
 }
 
 /** `3 DiskFull, 1 Lost` */

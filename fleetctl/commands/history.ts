@@ -6,7 +6,7 @@
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
-import { changesSection, explainChanges } from "../../fleet/releases/history.ts";
+import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";

@@ -6,7 +6,6 @@
  */
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { releaseChangeKey } from "../../contracts/history.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import {
   acceptedCondition,
@@ -15,7 +14,8 @@ import {
   offlineTargetsLeft,
   stalled,
 } from "../../fleet/conditions.ts";
-import { changeRecords, releaseSnapshots } from "../../fleet/releases/history.ts";
+import { releaseSnapshots } from "../../fleet/releases/history.ts";
+import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
@@ -173,7 +173,7 @@ export class Releases {
     // A starting operator sees every release for the first time, but only an unhandled spec is a change.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
     for (const record of changeRecords(before, after, time.nowMs())) {
-      this.#recordChange(releaseChangeKey(record), record);
+      this.#recordChange(...storedChange("AgentRelease", record));
     }
   }
 

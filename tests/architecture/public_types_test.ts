@@ -15,7 +15,13 @@ const nodes: Record<string, { symbols: DocSymbol[] }> = JSON.parse(new TextDecod
 const symbols = Object.values(nodes).flatMap((node) => node.symbols);
 
 /** What `mod.ts` has gained since the last recorded release. Each name here is promised for good. */
-const ADDED_EXPORTS: readonly string[] = [];
+const ADDED_EXPORTS: readonly string[] = [
+  "ChangeRecord",
+  "changeKey",
+  "DeploymentChangeRecord",
+  "deploymentChangeRecord",
+  "deploymentRolloutRecord",
+];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {
   const released = await Deno.readTextFile(new URL("../compatibility/fixtures/8843483/exports.txt", import.meta.url));

@@ -408,9 +408,41 @@ spec:
                                   minLength: 1
                                   maxLength: 256
                                   pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                revision:
+                  description: Raise it to start the rollout over. By default 1. At least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
+                paused:
+                  description: While true, no further device gets the workload.
+                  type: boolean
+                soakSeconds:
+                  description: How long the first devices must run the workload without a restart. By default, for two more heartbeats.
+                    From 0 to 86400.
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 86400
+                maxInFlight:
+                  description: How many online devices may change at once. By default only the waves limit that. From 1 to 4000.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 4000
+                rollBack:
+                  description: Whether a device takes back a workload that keeps crashing. By default it does, unless a volume is
+                    writable.
+                  type: boolean
                 waitForOffline:
                   description: If false, Helm, Flux and Argo CD do not wait for targets that are offline or on hold. By default they do.
                   type: boolean
+                acknowledgedHold:
+                  description: Set it to status.rollout.hold.id to proceed past that hold, as 'fleetctl deployment proceed' does. One line
+                    of text, up to 128 characters.
+                  type: string
+                  maxLength: 128
+                  pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
             status:
               description: The observed state. Only the operator writes it.
               type: object
@@ -427,19 +459,25 @@ spec:
                   minimum: 0
                   maximum: 9007199254740991
                 ready:
-                  description: Targets that report 'ready' for their desired generation.
+                  description: Targets that report 'ready' for this workload and revision.
                   type: integer
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
                 failed:
-                  description: Targets that report 'failed' for their desired generation.
+                  description: Targets that report 'failed' for this workload and revision.
                   type: integer
                   format: int64
                   minimum: 0
                   maximum: 9007199254740991
                 pending:
-                  description: "All other targets: in progress, or yet to report."
+                  description: "All other targets: waiting for their turn, in progress, or yet to report."
+                  type: integer
+                  format: int64
+                  minimum: 0
+                  maximum: 9007199254740991
+                waiting:
+                  description: Pending targets that have not been given this workload yet.
                   type: integer
                   format: int64
                   minimum: 0
@@ -448,6 +486,101 @@ spec:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string
                   maxLength: 1024
+                rollout:
+                  description: The rollout's progress, and what holds it.
+                  type: object
+                  required:
+                    - identity
+                    - rule
+                    - startedAt
+                    - canaries
+                    - canariesPassed
+                  properties:
+                    identity:
+                      description: Digest of version, revision and artifact digests. A new one starts a new rollout. A SHA-256 in lower-case
+                        hexadecimal, up to 64 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      pattern: ^[0-9a-f]{64}$
+                    rule:
+                      description: Frozen once it is not Undecided. Unguarded means that an operator without canaries and brake began the
+                        release.
+                      type: string
+                      enum:
+                        - Undecided
+                        - CanariesFirst
+                        - AllAtOnce
+                        - Unguarded
+                    startedAt:
+                      description: When the operator first saw this identity. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    openedAt:
+                      description: Since when devices other than canaries may upgrade. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
+                    canaries:
+                      description: How many canaries were chosen.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    canariesPassed:
+                      description: Canaries that have run the version for the whole soak.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    hold:
+                      description: Why no new upgrade starts, if the release is held.
+                      type: object
+                      required:
+                        - id
+                        - reason
+                        - message
+                      properties:
+                        id:
+                          description: Copy it to spec.acknowledgedHold to let the release proceed. One line of text, up to 128 characters.
+                          type: string
+                          maxLength: 128
+                          pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                        reason:
+                          description: The reason of the Held condition. A PascalCase reason, up to 128 characters.
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                          pattern: ^[A-Z][A-Za-z0-9]*$
+                        device:
+                          description: The first canary with this problem. A device id (lower-case letters, digits and inner hyphens), up to 63
+                            characters.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                        message:
+                          description: What happened. Text, up to 1024 characters.
+                          type: string
+                          maxLength: 1024
+                workloadGeneration:
+                  description: The generation that brought this workload and revision. At least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
+                lastGoodGeneration:
+                  description: The generation of the last workload that was rolled out well. Devices that join get it until their turn. At
+                    least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

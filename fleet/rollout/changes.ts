@@ -1,0 +1,145 @@
+/**
+ * Who changed a release or deployment, when and from what.
+ *
+ * A client records its own changes, because only it knows the author. The operator adds those that nobody has recorded,
+ * such as changes made with kubectl.
+ *
+ * @module
+ */
+import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import { defined } from "../../contracts/defined.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import { type ChangeAuthor, changeKey, type ChangeRecord, HISTORY_SCHEMA } from "../../contracts/history.ts";
+import type { ResourceKind } from "../../contracts/resource.ts";
+import { type Block, section } from "../display/blocks.ts";
+import { type FieldChange, fieldChanges, fieldChangeText } from "../display/field_changes.ts";
+import { instantWithAge, withDetail } from "../display/format.ts";
+import type { FleetAccess } from "../fleet_access.ts";
+import type { ResourceStore, StagedKind, StagedResource, StoreDelete, StoreWrite } from "../resource_store.ts";
+import { fitsHistory } from "./history.ts";
+
+type Spec = AgentReleaseSpec | FleetDeploymentSpec;
+
+/** A record as it is stored. The largest workloads leave no room for the previous spec, or for any. */
+export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): [key: string, record: ChangeRecord<Spec>] {
+  const { previous: _previous, spec, ...bare } = whole;
+  const smaller = spec === undefined ? [bare] : [{ ...bare, spec }, { ...bare, tooLarge: true }];
+  const record = [whole, ...smaller].find(fitsHistory) ?? whole;
+  return [changeKey(record, kind === "AgentRelease" ? "change" : "deployment-change"), record];
+}
+
+/** The records for going from one state of a name to another: none, one, or a deletion and a creation. */
+export function changeRecords(
+  before: StagedResource | null,
+  after: StagedResource | null,
+  nowMs: number,
+): ChangeRecord<Spec>[] {
+  const now = new Date(nowMs).toISOString();
+  const head = ({ metadata: { generation, name, uid } }: StagedResource) => ({
+    schema: HISTORY_SCHEMA,
+    name,
+    uid,
+    generation,
+  });
+  const kept = before?.metadata.uid === after?.metadata.uid ? before : null;
+  const records: ChangeRecord<Spec>[] = [];
+  if (before !== null && kept === null) records.push({ ...head(before), at: now, previous: before.spec });
+  if (after !== null && after.metadata.generation > (kept?.metadata.generation ?? 0)) {
+    const at = after.metadata.generation === 1 ? after.metadata.creationTimestamp : now;
+    records.push(defined({ ...head(after), at, previous: kept?.spec, spec: after.spec }));
+  }
+  return records;
+}
+
+/**
+ * The fleet's store, with every change of a release or deployment recorded under an author.
+ *
+ * @param onUnrecorded Called if a record cannot be written. The change itself stands
+ */
+export function recordingStore(
+  fleet: FleetAccess,
+  author: ChangeAuthor,
+  onUnrecorded: (kind: StagedKind, name: string, problem: string) => Promise<void>,
+): ResourceStore {
+  const { store } = fleet;
+  async function recorded<W extends StoreWrite<ResourceKind> | StoreDelete>(
+    kind: ResourceKind,
+    name: string,
+    write: () => Promise<W>,
+  ) {
+    if (kind !== "AgentRelease" && kind !== "FleetDeployment") return await write();
+    const before = await store.get(kind, name).catch((error) => {
+      if (isFleetError(error, "E_STORE_MALFORMED")) return null;
+      throw error;
+    });
+    const written = await write();
+    if (!written.ok) return written;
+    const after = "resource" in written && written.resource.kind === kind ? written.resource : null;
+    try {
+      for (const record of changeRecords(before, after, fleet.nowMs())) {
+        await fleet.recordChange(kind, { ...record, author });
+      }
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      await onUnrecorded(kind, name, error.message);
+    }
+    return written;
+  }
+  return {
+    namespace: store.namespace,
+    get: (...args) => store.get(...args),
+    list: (...args) => store.list(...args),
+    changes: (...args) => store.changes(...args),
+    watch: (...args) => store.watch(...args),
+    replaceStatus: (...args) => store.replaceStatus(...args),
+    create: (kind, input, ...rest) => recorded(kind, input.name, () => store.create(kind, input, ...rest)),
+    replace: (kind, input, ...rest) => recorded(kind, input.name, () => store.replace(kind, input, ...rest)),
+    replaceLabels: (kind, name, ...rest) => recorded(kind, name, () => store.replaceLabels(kind, name, ...rest)),
+    changeSpec: (kind, name, ...rest) => recorded(kind, name, () => store.changeSpec(kind, name, ...rest)),
+    delete: (kind, name, ...rest) => recorded(kind, name, () => store.delete(kind, name, ...rest)),
+  };
+}
+
+export interface ExplainedChange extends ChangeRecord<Spec> {
+  readonly action: "created" | "changed" | "deleted";
+  /** Empty unless it is `changed` and the previous spec is known. */
+  readonly fields: readonly FieldChange[];
+}
+
+/** The changes of one name, newest first. They are ordered by generation, because their times come from several clocks. */
+export function explainChanges(records: readonly ChangeRecord<Spec>[]): ExplainedChange[] {
+  const byTime = records.toSorted((a, b) => Date.parse(a.at) - Date.parse(b.at));
+  const position = (record: ChangeRecord<Spec>) => isDeletion(record) ? Infinity : record.generation;
+  return [...Map.groupBy(byTime, ({ uid }) => uid).values()].flatMap((life) =>
+    life.sort((a, b) => position(a) - position(b)).map((record, index): ExplainedChange => {
+      const { generation, previous = life[index - 1]?.spec, spec } = record;
+      const action = isDeletion(record) ? "deleted" : generation === 1 ? "created" : "changed";
+      return { ...record, action, fields: previous && spec ? fieldChanges(previous, spec, "spec") : [] };
+    })
+  ).reverse();
+}
+
+function isDeletion({ spec, tooLarge }: ChangeRecord<Spec>): boolean {
+  return spec === undefined && !tooLarge;
+}
+
+export function changesSection(changes: readonly ExplainedChange[], nowMs: number): Block {
+  const lines = changes.flatMap(({ action, at, author, fields, previous, spec = previous }) => {
+    const who = withDetail(author?.name ?? "an unknown author", author?.login && `login ${author.login}`);
+    const details = fields.length > 0 || spec === undefined
+      ? fields.map(fieldChangeText)
+      : [`${contentText(spec)}, revision ${spec.revision ?? 1}, groups ${spec.allowedGroups.join(",")}`];
+    const how = author === undefined ? "" : `: ${author.command}`;
+    return [`${instantWithAge(at, nowMs)} ${action} by ${who}${how}`, ...details.map((line) => `  ${line}`)];
+  });
+  return section("Changes", { lines });
+}
+
+function contentText(spec: Spec): string {
+  if ("version" in spec) return `version ${spec.version}`;
+  return `workload ${workloadVersion(spec.podmanV0)} (${
+    spec.podmanV0.containers.map(({ image }) => image).join(", ")
+  })`;
+}
