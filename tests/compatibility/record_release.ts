@@ -19,6 +19,7 @@ import { buildRelease, type EarlierRelease, FIXTURES, nameOf } from "./earlier_r
 import { MixedFleet, operatorLogin, resource, runWell, until } from "./mixed_fleet.ts";
 import { StoredRelease } from "./stored_release.ts";
 import { importTestSupport } from "./earlier_test_support.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
 
 const [commit = ""] = Deno.args;
 if (!/^[0-9a-f]{40}$/.test(commit)) {
@@ -142,8 +143,10 @@ async function recordLedgers(modules: Modules): Promise<void> {
 const release = await buildRelease(commit);
 const modules = await modulesOf(release);
 await recordLedgers(modules);
-const { programs, version } = release;
-const agent = { version, path: programs["fleet-agent"].path };
+const { programs } = release;
+// The recorded upgrades lead to 0.2.0 and 0.3.0, so the device begins below them, whatever the release's own version.
+await using folder = await tempFolder();
+const agent = { version: "0.1.0", path: (await modules.buildAgent(folder.dir, { version: "0.1.0" })).path };
 await using mixed = await MixedFleet.start({
   devices: { "device-1": { agent, updater: [programs["fleet-updater"].path] } },
   operator: programs["fleet-operator"],
