@@ -25,6 +25,7 @@ import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
   FAILED_IDENTITIES_MAX,
+  GOOD_BINARIES_MAX,
   MOUNTS_MAX,
   NOT_RETRIED_MAX,
   TIED_RELEASES_MAX,
@@ -112,6 +113,7 @@ export const earlierFailure: Decoder<EarlierFailure> = object({
   reason: described("Why it failed.", optional(reason)),
   error: described("The start of the error message.", optional(detail)),
   updatedAt: described("When it failed.", instant),
+  rolledBack: described("Whether the device had switched to it, and went back.", optional(flag)),
   blocking: described("Whether this failure is why the desired release is Failed.", optional(flag)),
 });
 /** A failed attempt that is no longer the device's latest. */
@@ -122,6 +124,7 @@ export type EarlierFailure = {
   readonly reason?: string;
   readonly error?: string;
   readonly updatedAt: string;
+  readonly rolledBack?: boolean;
   readonly blocking?: boolean;
 };
 
@@ -177,6 +180,10 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     "Binaries that failed before the latest attempt, newest last.",
     optional(list(earlierFailure, EARLIER_FAILURES_MAX)),
   ),
+  goodBinaries: described(
+    "Digests of earlier binaries that ran well, newest last. The device goes back to one without waiting for a wave.",
+    optional(list(sha256Hex, GOOD_BINARIES_MAX)),
+  ),
   localHold: described("The hold that 'fleet-updater hold' set on the device, as last reported.", optional(deviceHold)),
   sharedIdSince: described(
     "When two machines were first seen using this id. Cleared when a person confirms one.",
@@ -212,6 +219,7 @@ export type DeviceStatus = {
   readonly failedIdentities: string[];
   readonly notRetried?: string[];
   readonly earlierFailures?: EarlierFailure[];
+  readonly goodBinaries?: string[];
   readonly localHold?: DeviceHold;
   readonly sharedIdSince?: string;
   readonly conditions?: Condition[];

@@ -3,9 +3,9 @@
  *
  * @module
  */
-import { type Decoder, integer, list, object, oneOf, optional } from "./codec.ts";
+import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
-import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./limits.ts";
+import { COHORTS_MAX, FIRST_WAVE_SIZE, IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX, WAVE_SIZE_MAX } from "./limits.ts";
 import { described } from "./schema.ts";
 
 /** Newest schema version of {@link rolloutRecord}. */
@@ -21,6 +21,7 @@ export const HOLD_REASONS = [
   "CanaryDeferred",
   "NoCanaryOnline",
   "BrakeApplied",
+  "WaveFailed",
 ] as const;
 /** One of {@link HOLD_REASONS}. */
 export type HoldReason = (typeof HOLD_REASONS)[number];
@@ -28,7 +29,7 @@ export type HoldReason = (typeof HOLD_REASONS)[number];
 const rolloutHold = object({
   id: described("Copy it to spec.acknowledgedHold to let the release proceed.", shortText),
   reason: described("The reason of the Held condition.", reason),
-  device: described("The first canary with this problem.", optional(deviceId)),
+  device: described("The first device with this problem.", optional(deviceId)),
   message: described("What happened.", detail),
 });
 /** Why a release is held. */
@@ -42,7 +43,7 @@ export type RolloutHold = {
 const shared = {
   identity: described("Digest of version, revision and artifact digests. A new one starts a new rollout.", sha256Hex),
   rule: described(
-    "Frozen once it is not Undecided. Unguarded means that an operator without canaries and brake began the release.",
+    "AllAtOnce means that there are no canaries; waves still apply. Unguarded means that an operator without rollouts began it.",
     oneOf(["Undecided", "CanariesFirst", "AllAtOnce", "Unguarded"]),
   ),
   startedAt: described("When the operator first saw this identity.", instant),
@@ -52,8 +53,29 @@ const shared = {
   hold: described("Why no new upgrade starts, if the release is held.", optional(rolloutHold)),
 };
 
+const waveStatus = object({
+  cohort: described("An architecture, and for a release a build type.", shortText),
+  number: described("Which wave these devices are in, from 1.", integer(1)),
+  size: described("How many may have the change, earlier waves included. Absent once all may.", optional(integer(1))),
+  started: described("How many have taken the change.", optional(integer(0))),
+  soaking: described("How many run it, and have yet to pass the soak.", optional(integer(0))),
+  succeeded: described("How many have succeeded. The wave widens at four in five.", optional(integer(0))),
+});
+/** The wave that the devices of one architecture and build type are in. */
+export type WaveStatus = {
+  readonly cohort: string;
+  readonly number: number;
+  readonly size?: number;
+  readonly started?: number;
+  readonly soaking?: number;
+  readonly succeeded?: number;
+};
+
 /** Decodes `status.rollout` of a release. Its size does not depend on the fleet's. */
-export const rolloutStatus: Decoder<RolloutStatus> = object(shared);
+export const rolloutStatus: Decoder<RolloutStatus> = object({
+  ...shared,
+  waves: described("Absent if an operator without waves opened the rollout.", optional(list(waveStatus, COHORTS_MAX))),
+});
 /** The summary of a rollout in a release's status. */
 export type RolloutStatus = {
   readonly identity: string;
@@ -63,6 +85,7 @@ export type RolloutStatus = {
   readonly canaries: number;
   readonly canariesPassed: number;
   readonly hold?: RolloutHold;
+  readonly waves?: WaveStatus[];
 };
 
 const canary = object({
@@ -76,6 +99,36 @@ export type Canary = {
   readonly soak?: { readonly process: number; readonly since: string };
 };
 
+const cohort = object({
+  name: shortText,
+  wave: integer(1),
+  size: optional(integer(1, WAVE_SIZE_MAX)),
+  offered: list(deviceId, WAVE_SIZE_MAX),
+  started: list(deviceId, WAVE_SIZE_MAX),
+  succeeded: list(deviceId, WAVE_SIZE_MAX),
+  soaks: list(canary, FIRST_WAVE_SIZE),
+  hasSoaked: optional(flag),
+  excused: optional(integer(0)),
+});
+/** The devices of one architecture and build type. Each that has a place in their wave is in one of three lists. */
+export type Cohort = {
+  readonly name: string;
+  readonly wave: number;
+  /** How many places the wave has. Absent once every device may start; the lists are then empty. */
+  readonly size?: number;
+  /** They may start, and can still lose their places. */
+  readonly offered: string[];
+  /** They have taken the change, and have not succeeded so far. */
+  readonly started: string[];
+  readonly succeeded: string[];
+  /** The soaks that have begun in the first wave. */
+  readonly soaks: Canary[];
+  /** Its canaries have soaked, so its first wave need not. */
+  readonly hasSoaked?: boolean;
+  /** How many unlucky devices a person has accepted. */
+  readonly excused?: number;
+};
+
 /** Decodes a record in `release-rollout`. Operators change it by compare-and-set, and write only attempts it allows. */
 export const rolloutRecord: Decoder<RolloutRecord> = object({
   schema: integer(1, ROLLOUT_SCHEMA),
@@ -83,6 +136,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   ...shared,
   members: list(canary, ROLLOUT_CANARIES_MAX),
   inFlight: list(deviceId, IN_FLIGHT_MAX),
+  cohorts: optional(list(cohort, COHORTS_MAX)),
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
   proceededAt: optional(instant),
   brakedAfter: optional(integer(0)),
@@ -102,6 +156,8 @@ export type RolloutRecord = {
   readonly members: Canary[];
   /** The devices that hold one of the `maxInFlight` slots. */
   readonly inFlight: string[];
+  /** Absent if an operator without waves opened the rollout, which then stays open to all. */
+  readonly cohorts?: Cohort[];
   /** The release identities whose results the brake counts, newest last. */
   readonly attempted: string[];
   /** When a hold was last acknowledged. The brake ignores earlier results. */

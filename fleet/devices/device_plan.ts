@@ -24,7 +24,8 @@ import {
   selectRelease,
   type UpgradeFacts,
 } from "../releases/attempt.ts";
-import type { Gate } from "../rollout/rollout.ts";
+import { entrantOf } from "../releases/rollout.ts";
+import type { Entrant, Gate } from "../rollout/rollout.ts";
 import { sameJson } from "../same_json.ts";
 import {
   type FailureMemory,
@@ -33,6 +34,7 @@ import {
   withEarlierFailures,
   withReplacedAgent,
 } from "./failures.ts";
+import { withGoodBinaries } from "./good_binaries.ts";
 import { type ActiveHold, activeHolds, holdText, holdWaitMs, whyLeftAlone } from "./holds.ts";
 import { judgeLiveness, type LivenessBounds, type LivenessJudgement } from "./liveness.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
@@ -74,7 +76,7 @@ export interface ReleaseFacts {
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
   /** What a release's rollout allows this device. Default `open`. */
-  readonly gate?: (release: AgentRelease) => Gate;
+  readonly gate?: (release: AgentRelease, entrant: Entrant) => Gate;
 }
 
 /** The writes that a device needs. */
@@ -104,7 +106,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   const sharedIdSince = nextSharedIdSince(previous?.sharedIdSince, device.spec.confirmedAt, facts.idIsShared, nowMs);
   const holdable = { spec: device.spec, status: { localHold: localHoldOf(facts.info, previous) } };
   const [hold] = activeHolds(holdable, nowMs);
-  const gate = desired?.kind === "release" ? releases.gate?.(desired.release) ?? "open" : "open";
+  const release = desired?.kind === "release" ? desired.release : undefined;
+  const gate = (release && releases.gate?.(release, entrantOf(release, { ...previous, ...facts.info }))) ?? "open";
   const atGate = desired === null ? null : decideAtGate(gate, facts.heartbeat, {
     deviceId: device.metadata.name,
     nowMs,
@@ -143,7 +146,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     sharedIdSince,
     conditions: deviceConditions(facts, desired, sharedIdSince, hold),
   });
-  const status = withEarlierFailures(reported, previous, desired?.kind === "release" ? desired.release : undefined);
+  const status = withGoodBinaries(withEarlierFailures(reported, previous, release), previous);
   return {
     status,
     statusChanged: previous === undefined || !sameJson(previous, status),
@@ -151,7 +154,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       failures.notRetried.join() !== (previous?.notRetried ?? previous?.failedIdentities ?? []).join(),
     attempt: decision?.write ?? null,
     withdraw: decision?.withdraw ?? false,
-    releaseName: desired?.kind === "release" ? desired.release.metadata.name : undefined,
+    releaseName: release?.metadata.name,
     recheckAtMs: soonest(
       liveness.recheckAtMs,
       decision?.recheckAtMs ?? waitUntilMs,

@@ -70,6 +70,7 @@ const REASON_VERDICTS: Verdicts<DesiredReason> = {
   Upgrading: null,
   Queued: null,
   WaitingForCanaries: null,
+  WaitingForWave: null,
   Paused: null,
   ReleaseHeld: null,
 

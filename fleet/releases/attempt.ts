@@ -134,6 +134,8 @@ export const DESIRED_REASONS = [
   "Paused",
   /** The release's canaries have not passed yet. */
   "WaitingForCanaries",
+  /** The device waits for a place in one of the release's waves. */
+  "WaitingForWave",
   /** The release has stopped itself. */
   "ReleaseHeld",
   /** The device waits for one of the release's `maxInFlight` slots. */
@@ -182,7 +184,7 @@ export interface UpgradeFacts {
   readonly receivedAtMs: number;
 }
 
-type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason">;
+type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & { readonly rolledBack?: boolean };
 
 /** The inputs of a decision. Times are the broker's. */
 export interface AttemptFacts {
@@ -226,23 +228,29 @@ export interface AttemptDecision {
 
 /** Holds back a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
 export function holdBack(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
+  // A device that has lost its place must not start when it stops deferring.
+  if (gate === "WaitingForWave" && isStalled(facts)) return { ...noWrite(gate), withdraw: true };
   const withdraw = isUntaken(facts);
   return decision.write !== null || (decision.reason === "Pending" && withdraw)
     ? { ...noWrite(gate), withdraw }
     : decision;
 }
 
-/** Decides for one device, as if its release had no canaries, brake or `maxInFlight`. */
+/** Decides for one device, as if its release had no canaries, waves, brake or `maxInFlight`. */
 export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
-  const { deferredId, intent, leftAlone, upgrade } = facts;
+  const { leftAlone } = facts;
   if (leftAlone === undefined) return decision;
-  const isStalled = upgrade?.phase === "preparing" && intent?.attempt?.releaseIdentity !== undefined &&
-    intent.attempt.attemptId === deferredId;
   // A hold hides no result. But whoever works on the device may stop its updater, which says nothing about the release.
-  const isWaiting = isStalled || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
+  const isWaiting = isStalled(facts) || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
   const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
-  return { ...decision, reason, write: null, withdraw: isStalled || isUntaken(facts) };
+  return { ...decision, reason, write: null, withdraw: isStalled(facts) || isUntaken(facts) };
+}
+
+/** Whether the agent has announced an operator's attempt, and is putting it off. */
+function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
+  return upgrade?.phase === "preparing" && intent?.attempt?.releaseIdentity !== undefined &&
+    intent.attempt.attemptId === deferredId;
 }
 
 function decideByRelease(facts: AttemptFacts): AttemptDecision {
@@ -303,9 +311,10 @@ const SWITCH_FAILURES: ReadonlySet<string | undefined> = new Set<UpgradeReason>(
   "WatchdogExpired",
 ]);
 
-/** Once a report is overwritten or lost, only its reason is left to tell a rollback from a failure before the switch. */
+/** Where an older operator stored the failure, only its reason tells a rollback from a failure before the switch. */
 function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
-  return SWITCH_FAILURES.has(past?.findLast((attempt) => isOfSameBytes(attempt, target))?.reason);
+  const attempt = past?.findLast((attempt) => isOfSameBytes(attempt, target));
+  return attempt?.rolledBack ?? SWITCH_FAILURES.has(attempt?.reason);
 }
 
 function isCarried({ intent }: AttemptFacts, target: Target): boolean {

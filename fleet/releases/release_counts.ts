@@ -48,6 +48,7 @@ const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
   OnHold: "pending",
   Retired: "pending",
   WaitingForCanaries: "pending",
+  WaitingForWave: "pending",
   ReleaseHeld: "pending",
   Queued: "pending",
 };

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type AgentRelease, type AgentReleaseSpec, releaseIdentity } from "../../contracts/agent_release.ts";
+import { type AgentRelease, type AgentReleaseSpec, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
@@ -11,8 +11,9 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { Target } from "../rollout/canaries.ts";
-import type { Change } from "../rollout/rollout.ts";
+import type { Change, Entrant } from "../rollout/rollout.ts";
 import type { IndexEntry } from "../rollout/rollout_index.ts";
+import { cohortName } from "../rollout/waves.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 
@@ -54,14 +55,23 @@ export interface DeviceView extends Pick<Target, "hasCanaryLabel" | "heartbeatAt
   readonly status: DeviceStatus;
 }
 
+export function entrantOf(
+  { spec }: AgentRelease,
+  { arch, form, goodBinaries }: Pick<DeviceStatus, "arch" | "form" | "goodBinaries">,
+): Entrant {
+  const artifact = goodBinaries && matchArtifact(spec.artifacts, arch ?? "", form ?? "");
+  return { cohort: cohortName(arch, form), hasRunBefore: goodBinaries?.includes(artifact?.sha256 ?? "") ?? false };
+}
+
 /** Undefined if the device is not a target of this release. */
-export function targetOf(release: string, view: DeviceView | undefined): Target | undefined {
-  if (view?.status.desiredRelease !== release) return undefined;
+export function targetOf(release: AgentRelease | undefined, view: DeviceView | undefined): Target | undefined {
+  if (release === undefined || view?.status.desiredRelease !== release.metadata.name) return undefined;
   const { status, ...facts } = view;
   const condition = (wanted: string) => status.conditions?.find(({ type }) => type === wanted);
   const deferred = condition("UpgradeDeferred");
   return {
     ...facts,
+    ...entrantOf(release, status),
     ...stageOf(status),
     slot: slotOf(status, deferred !== undefined),
     isOnline: status.liveness === "Online",
@@ -94,7 +104,7 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   return isDue && !isDeferring ? "wants" : undefined;
 }
 
-type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity"> & {
+type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity" | "artifactSha256"> & {
   readonly receivedAtMs: number;
 };
 
@@ -104,14 +114,23 @@ export function indexEntry(
   report: Report | null | undefined,
 ): IndexEntry | undefined {
   if (status?.desiredRelease === undefined) return undefined;
-  const reason = status.liveness === "Online" ? status.desiredReason : undefined;
   const { failureClass, phase, receivedAtMs: atMs = 0, releaseIdentity: identity } = report ?? {};
   const isToBlame = phase !== "complete" && failureClass === "version";
   return {
     rollout: status.desiredRelease,
-    line: reason === "Queued" ? "queued" : reason === "Upgrading" ? "underWay" : undefined,
+    cohort: cohortName(status.arch, status.form),
+    line: lineOf(status),
+    taken: status.goodBinaries?.includes(report?.artifactSha256 ?? "") ? undefined : identity,
     ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
   };
+}
+
+const WAITING: ReadonlySet<string | undefined> = new Set(["WaitingForCanaries", "WaitingForWave", "ReleaseHeld"]);
+
+function lineOf({ desiredReason, liveness }: DeviceStatus): IndexEntry["line"] {
+  if (WAITING.has(desiredReason)) return liveness === "Online" ? "ready" : "offline";
+  if (liveness !== "Online") return undefined;
+  return desiredReason === "Queued" ? "queued" : desiredReason === "Upgrading" ? "underWay" : undefined;
 }
 
 /**

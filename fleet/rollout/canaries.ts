@@ -19,6 +19,10 @@ export interface Target {
   readonly problem?: string;
   /** Whether it loads the network now, or would as soon as it got its attempt. */
   readonly slot: "uses" | "wants" | undefined;
+  /** See `cohortName`. */
+  readonly cohort: string;
+  /** Whether it ran exactly this content well before this rollout. It then skips the canaries and the waves. */
+  readonly hasRunBefore: boolean;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
   readonly hasCanaryLabel: boolean;

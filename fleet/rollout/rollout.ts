@@ -1,6 +1,6 @@
 /**
- * The rules of a rollout: canaries go first, the brake stops a change that keeps failing, and `maxInFlight` limits how
- * many devices take it at once. Times are the broker's.
+ * The rules of a rollout: canaries go first, waves follow, the brake stops a change that keeps failing, and
+ * `maxInFlight` limits how many devices take it at once. Times are the broker's.
  *
  * Nothing in this folder knows a kind of resource. A kind describes its resource as a {@link Change}, and each device as
  * a {@link Target}.
@@ -19,12 +19,12 @@ import {
   type RolloutStatus,
 } from "../../contracts/rollout.ts";
 import { partialList } from "../display/format.ts";
+import { brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
 import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
+import { advanceWaves, excuseUnlucky, failedWave, followWaves, placesOf, resumedCohort, type WaveFacts, waveStatus } from "./waves.ts";
 
-/** Fewest failed devices that apply the brake: one or two may simply be broken. */
-export const BRAKE_FAILURES_MIN = 3;
-/** The brake applies when more than one in this many finished attempts has failed. */
-const BRAKE_ONE_IN = 10;
+/** How many slots and places fit in a record together, with the longest ids. */
+const LISTED_MAX = 6_500;
 /** How many devices a message names. */
 const NAMED_MAX = 3;
 
@@ -71,38 +71,69 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
     members: [],
     // Devices that are busy with the earlier identity still load the network.
     inFlight: earlier?.inFlight ?? [],
+    cohorts: [],
     attempted: [],
   };
   if (earlier !== undefined) return fresh;
-  if (summary === "unguarded") return { ...fresh, rule: "Unguarded", openedAt: fresh.startedAt };
-  // The record was lost. The status remembers an open gate and the brake, but canaries must be chosen again.
-  return summary?.identity === identity && summary.openedAt !== undefined ? { ...fresh, ...summary } : fresh;
+  if (summary === "unguarded") {
+    return defined({ ...fresh, rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
+  }
+  if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
+  // The record was lost. The status remembers the waves and the brake, but canaries must be chosen again.
+  const { waves, ...remembered } = summary;
+  return defined({ ...fresh, ...remembered, cohorts: waves?.map(resumedCohort) });
 }
 
 export function rolloutSummary(record: RolloutRecord): RolloutStatus {
-  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold } = record;
-  return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold });
+  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, cohorts } = record;
+  const waves = cohorts?.map(waveStatus);
+  return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, waves });
 }
 
 /** Why a rollout keeps a device from getting its attempt. */
-export type ClosedGate = "WaitingForCanaries" | "ReleaseHeld" | "Queued";
+export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
 
 /** Whether a device may get an attempt. `undecided` lasts only until the rollout's next step. */
 export type Gate = "open" | "undecided" | ClosedGate;
 
-const LISTED = new WeakMap<RolloutRecord, Record<"members" | "inFlight", ReadonlySet<string>>>();
+/** What a device's gate depends on, besides the record. */
+export type Entrant = Pick<Target, "cohort" | "hasRunBefore">;
 
-export function gateOf(record: RolloutRecord | undefined, { maxInFlight }: RolloutSettings, deviceId: string): Gate {
-  if (record === undefined || (record.rule === "Undecided" && record.hold === undefined)) return "undecided";
+const LISTED = new WeakMap<RolloutRecord, Record<"members" | "places" | "inFlight", ReadonlySet<string>>>();
+
+/** The record's lists as sets. */
+export function listedIn(record: RolloutRecord): Record<"members" | "places" | "inFlight", ReadonlySet<string>> {
   let listed = LISTED.get(record);
   if (listed === undefined) {
-    listed = { members: new Set(record.members.map(({ id }) => id)), inFlight: new Set(record.inFlight) };
-    LISTED.set(record, listed);
+    const { cohorts, inFlight, members } = record;
+    const places = new Set(cohorts?.flatMap(placesOf));
+    LISTED.set(record, listed = { members: new Set(members.map(({ id }) => id)), places, inFlight: new Set(inFlight) });
   }
-  // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
-  if (record.openedAt === undefined && !listed.members.has(deviceId)) return "WaitingForCanaries";
-  if (stopsAttempts(record)) return "ReleaseHeld";
-  return maxInFlight === undefined || listed.inFlight.has(deviceId) ? "open" : "Queued";
+  return listed;
+}
+
+export function gateOf(
+  record: RolloutRecord | undefined,
+  { maxInFlight }: RolloutSettings,
+  deviceId: string,
+  { cohort, hasRunBefore }: Entrant,
+): Gate {
+  if (record === undefined || (record.rule === "Undecided" && record.hold === undefined)) return "undecided";
+  const { inFlight, places } = listedIn(record);
+  if (hasRunBefore) {
+    if (stopsAll(record)) return "ReleaseHeld";
+  } else {
+    // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
+    if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
+    if (stopsAttempts(record)) return "ReleaseHeld";
+    const isOpen = record.cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
+    if (!isOpen && !places.has(deviceId)) return "WaitingForWave";
+  }
+  return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
+}
+
+function isTurnOf(record: RolloutRecord, deviceId: string): boolean {
+  return record.openedAt !== undefined || listedIn(record).members.has(deviceId);
 }
 
 /** A deferring canary must keep its attempt: without one it has nothing to defer, and the hold would come and go. */
@@ -110,23 +141,27 @@ function stopsAttempts({ hold }: RolloutRecord): boolean {
   return hold !== undefined && hold.reason !== "CanaryDeferred";
 }
 
-/** Attempts that have ended, and those among them that the change is to blame for. */
-export interface Results {
-  readonly ended: number;
-  readonly failed: number;
+/** Whether the hold also stops the devices that skip the canaries and the waves. */
+export function stopsAll({ hold }: RolloutRecord): boolean {
+  return hold !== undefined && !hold.reason.includes("Canary") && hold.reason !== "WaveFailed";
 }
 
-export interface RolloutFacts {
+export interface RolloutFacts extends Pick<WaveFacts, "inLine"> {
   readonly nowMs: number;
   readonly change: Change;
   readonly defaultSoakMs: number;
   /** See {@link chooseCanaries}. Undefined if the rule is not to be decided now. */
   readonly candidates: ReadonlyMap<string, Target | undefined> | undefined;
+  /** Whether the change goes back to content that has run well. Canaries that are all offline then hold nothing. */
+  readonly isReturn: boolean;
+  /** Those of the devices in `inLine`. */
+  readonly cohorts: readonly string[];
   /** Undefined for a device that is not a target. */
   readonly target: (deviceId: string) => Target | undefined;
   readonly retirement: (deviceId: string) => DeviceSpec["retired"];
-  readonly results: (identities: readonly string[], sinceMs: number | undefined) => Results;
-  /** Devices with a report that `results` does not include yet. They keep their slots until it does. */
+  /** By cohort. */
+  readonly results: (identities: readonly string[], sinceMs: number | undefined) => ReadonlyMap<string, Results>;
+  /** Devices with a report that `results` does not include yet. They keep their slots and places until it does. */
   readonly uncounted: ReadonlySet<string>;
   /** Online targets that are under way, and those that want a slot, longest waiting first. Both may be out of date. */
   readonly underWay: Iterable<string>;
@@ -137,28 +172,31 @@ export interface RolloutFacts {
 export function nextRollout(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   const { attempts, settings } = facts.change;
   const attempted = [...record.attempted.filter((known) => !attempts.includes(known)), ...attempts];
-  let next = { ...record, attempted: attempted.slice(-ROLLOUT_IDENTITIES_MAX) };
+  let next: RolloutRecord = { ...record, attempted: attempted.slice(-ROLLOUT_IDENTITIES_MAX) };
   if (next.hold !== undefined && next.hold.id === settings.acknowledgedHold) next = proceed(next, facts);
   if (next.rule === "Undecided") next = decideRule(next, facts);
-  if (next.rule === "CanariesFirst" && next.openedAt === undefined) next = followCanaries(next, facts);
-  if (next.rule !== "Unguarded" && next.openedAt !== undefined) next = judgeBrake(next, facts);
+  if (next.rule === "CanariesFirst" && next.openedAt === undefined && !stopsAll(next)) next = followCanaries(next, facts);
+  if (next.rule !== "Unguarded") next = judgeBrake(next, facts);
+  if (next.rule !== "Undecided") next = judgeWaves(next, facts);
   return { ...next, inFlight: assignSlots(next, facts) };
 }
 
-/** Accepts the problem that the hold names, and no other: the remaining canaries must still pass. */
+/** Accepts the problem that the hold names, and no other: the remaining canaries and waves must still pass. */
 function proceed(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const next = { ...unheld(record), proceededAt: new Date(facts.nowMs).toISOString() };
-  if (record.rule === "Undecided") return opened({ ...next, rule: "AllAtOnce" }, facts);
+  const cohorts = record.cohorts && excuseUnlucky(record.cohorts, waveFacts(record, facts));
+  const next = defined({ ...unheld(record), cohorts, proceededAt: new Date(facts.nowMs).toISOString() });
+  if (record.hold?.reason === "NoCanaryOnline") return opened({ ...next, rule: "AllAtOnce" }, facts);
   const remaining = verdicts(record, facts).filter(({ state }) => state !== record.hold?.reason);
   return { ...next, members: remaining.map(({ canary }) => canary) };
 }
 
 function decideRule(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const { candidates } = facts;
-  if (candidates === undefined) return record;
-  if (candidates.size === 0) return opened({ ...record, rule: "AllAtOnce" }, facts);
+  if (facts.candidates === undefined || stopsAll(record)) return record;
+  // A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it.
+  const candidates = new Map([...facts.candidates].filter(([, target]) => !target?.hasRunBefore));
   const members = chooseCanaries(candidates);
   if (members.length > 0) return { ...unheld(record), rule: "CanariesFirst", members, canaries: members.length };
+  if (candidates.size === 0 || facts.isReturn) return opened({ ...record, rule: "AllAtOnce" }, facts);
   const named = [...candidates.keys()].sort().slice(0, NAMED_MAX);
   return held(
     record,
@@ -169,9 +207,12 @@ function decideRule(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   );
 }
 
+function soakMsOf({ change: { settings: { soakSeconds } }, defaultSoakMs }: RolloutFacts): number {
+  return soakSeconds === undefined ? defaultSoakMs : soakSeconds * 1_000;
+}
+
 function verdicts({ members }: RolloutRecord, facts: RolloutFacts) {
-  const { noun, settings: { soakSeconds } } = facts.change;
-  const soakMs = soakSeconds === undefined ? facts.defaultSoakMs : soakSeconds * 1_000;
+  const [{ noun }, soakMs] = [facts.change, soakMsOf(facts)];
   return members.map((canary) => {
     const target = facts.target(canary.id);
     return target ? judgeCanary(canary, target, soakMs) : withdrawnCanary(canary, facts.retirement(canary.id), noun);
@@ -188,46 +229,85 @@ function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutReco
     const others = more.length === 0 ? "" : ` (and ${more.length} more)`;
     return held(next, facts, reason, `canary ${first.canary.id}${others} ${first.problem}`, first.canary.id);
   }
-  return canariesPassed === all.length ? opened(next, facts) : unheld(next);
-}
-
-export function brakeApplies({ ended, failed }: Results): boolean {
-  return failed >= BRAKE_FAILURES_MIN && failed * BRAKE_ONE_IN > ended;
+  if (canariesPassed < all.length) return unheld(next);
+  const proved = all.flatMap(({ canary }) => facts.target(canary.id)?.cohort ?? []);
+  const cohorts = followWaves(next.cohorts ?? [], { ...waveFacts(next, facts), cohorts: proved })
+    .map((cohort) => proved.includes(cohort.name) ? { ...cohort, hasSoaked: true } : cohort);
+  return opened({ ...next, cohorts }, facts);
 }
 
 function judgeBrake(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const { attempted, brakedAfter, hold, proceededAt } = record;
-  const { ended, failed } = facts.results(attempted, proceededAt === undefined ? undefined : Date.parse(proceededAt));
+  const { attempted, brakedAfter, hold, openedAt, proceededAt } = record;
+  const results = facts.results(attempted, proceededAt === undefined ? undefined : Date.parse(proceededAt));
+  const { ended, failed } = totalOf(results);
+  const isBraked = hold?.reason === "BrakeApplied";
   // Only further results can release the brake. An operator that lags behind sees fewer.
-  if (hold !== undefined && ended <= (brakedAfter ?? Infinity)) return record;
-  if (!brakeApplies({ ended, failed })) return unheld(record);
-  const message = `${failed} of ${ended} finished upgrades failed because of ${facts.change.title}`;
-  return { ...held(record, facts, "BrakeApplied", message), brakedAfter: ended };
+  if (isBraked && ended <= (brakedAfter ?? Infinity)) return record;
+  // Canaries have holds of their own. Until they have passed, the brake is for the devices that skip them.
+  const isTooEarly = openedAt === undefined && (record.rule === "Undecided" && hold === undefined ||
+    !brakeApplies({ ended, failed: failed - record.members.filter(({ id }) => facts.target(id)?.stage === "failed").length }));
+  const problem = isTooEarly ? undefined : brakeProblem(results, facts.change.title);
+  if (problem === undefined) return isBraked ? unheld(record) : record;
+  return { ...held(record, facts, "BrakeApplied", problem), brakedAfter: ended };
+}
+
+function waveFacts(record: RolloutRecord, facts: RolloutFacts): WaveFacts {
+  const common = { ...facts, soakMs: soakMsOf(facts), deferralMs: facts.defaultSoakMs };
+  if (record.openedAt !== undefined) return { ...common, isItsTurn: () => true };
+  const { members } = listedIn(record);
+  return {
+    ...common,
+    // A canary that defers holds the rollout, and needs its attempt for that.
+    deferralMs: Infinity,
+    cohorts: [...members].flatMap((id) => facts.target(id)?.cohort ?? []),
+    inLine: (cohort, line) => line === "taken" ? facts.inLine(cohort, line) : members,
+    isItsTurn: (id) => members.has(id),
+  };
+}
+
+function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutRecord {
+  if (record.cohorts === undefined && record.openedAt !== undefined) return record;
+  const facts = waveFacts(record, rolloutFacts);
+  const followed = followWaves(record.cohorts ?? [], facts);
+  const isOwnHold = record.hold?.reason === "WaveFailed";
+  if (stopsAttempts(record) && !isOwnHold) return { ...record, cohorts: followed };
+  const failed = failedWave(followed, facts);
+  if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
+  const { cohorts, number, places, unlucky } = failed;
+  const message = `${unlucky.length} of ${places} devices in wave ${number} of ${cohorts.join(" and ")} ` +
+    `failed, restarted or fell silent (${partialList(unlucky.slice(0, NAMED_MAX), unlucky.length)})`;
+  return held({ ...record, cohorts: followed }, rolloutFacts, "WaveFailed", message, unlucky[0]);
 }
 
 function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
   const { settings, settings: { maxInFlight } } = facts.change;
   if (maxInFlight === undefined) return [];
-  const needsSlot = (id: string): boolean => {
-    const slot = facts.target(id)?.slot;
-    return slot === "uses" || (slot === "wants" && gateOf(record, settings, id) !== "WaitingForCanaries");
+  const { members, places } = listedIn(record);
+  const isAdmitted = (id: string, gates: readonly Gate[]): boolean => {
+    const target = facts.target(id);
+    return target?.slot === "wants" && gates.includes(gateOf(record, settings, id, target));
   };
-  const slots = new Set(record.inFlight.filter((id) => facts.uncounted.has(id) || needsSlot(id)));
+  const uses = (id: string) => facts.target(id)?.slot === "uses";
+  const keeps = (id: string) => uses(id) || isAdmitted(id, ["open", "Queued", "ReleaseHeld", "undecided"]);
+  const slots = new Set(record.inFlight.filter((id) => facts.uncounted.has(id) || keeps(id)));
   const fill = (ids: Iterable<string>, limit: number, wants: (id: string) => boolean): void => {
     for (const id of ids) {
-      if (slots.size >= limit) return;
+      if (slots.size >= Math.min(limit, LISTED_MAX - places.size)) return;
       if (!slots.has(id) && wants(id)) slots.add(id);
     }
   };
   // A device that was silent may come back in the middle of its upgrade.
-  fill(facts.underWay, IN_FLIGHT_MAX, (id) => facts.target(id)?.stage === "underWay" && needsSlot(id));
-  const waiting = record.openedAt === undefined ? record.members.map(({ id }) => id) : facts.queued;
-  if (!stopsAttempts(record)) fill(waiting, maxInFlight, needsSlot);
+  fill(facts.underWay, IN_FLIGHT_MAX, (id) => facts.target(id)?.stage === "underWay" && keeps(id));
+  const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
+  for (const waiting of stopsAll(record) ? [] : [members, facts.queued, offered]) {
+    fill(waiting, maxInFlight, (id) => uses(id) || isAdmitted(id, ["open", "Queued"]));
+  }
   return [...slots];
 }
 
 function opened(record: RolloutRecord, { nowMs }: RolloutFacts): RolloutRecord {
-  return { ...unheld(record), members: [], openedAt: new Date(nowMs).toISOString() };
+  const { cohorts = [] } = record;
+  return { ...unheld(record), members: [], cohorts, openedAt: new Date(nowMs).toISOString() };
 }
 
 /** Each hold has an id of its own, so an acknowledgement that stays in a manifest approves nothing later. */

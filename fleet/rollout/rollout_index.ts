@@ -3,13 +3,19 @@
  *
  * @module
  */
-import type { Results } from "./rollout.ts";
+import type { Results } from "./brake.ts";
 
 /** A target of one rollout. */
 export interface IndexEntry {
   readonly rollout: string;
-  /** Whether it waits for a slot or needs the one it has. Undefined if it is not online. */
-  readonly line: "queued" | "underWay" | undefined;
+  readonly cohort: string;
+  /**
+   * `queued` waits for a slot, and `underWay` needs the one it has; both are online. `ready` waits for the canaries, a
+   * wave or the end of a hold, and so does `offline`.
+   */
+  readonly line: "queued" | "underWay" | "ready" | "offline" | undefined;
+  /** The identity of the latest attempt that it has started, unless it had run that content well before. */
+  readonly taken: string | undefined;
   /** Its latest attempt, if that has ended. */
   readonly ended: { readonly identity: string; readonly isToBlame: boolean; readonly atMs: number } | undefined;
 }
@@ -21,21 +27,45 @@ export interface IndexEntry {
 export class RolloutIndex {
   /** Named lists of devices, each with the time of its report. */
   readonly #lists = new Map<string, Map<string, number>>();
+  /** Every cohort that has been seen. There are only a few. */
+  readonly #cohorts = new Set<string>();
 
   /** Adds a device, or removes it with the entry that added it. */
-  set(id: string, { ended, line, rollout }: IndexEntry, isPresent: boolean): void {
-    const list = (name: string) => this.#list(`${rollout} ${name}`, id, isPresent ? ended?.atMs ?? 0 : null);
-    if (line !== undefined) list(line);
-    if (ended !== undefined) list(`ended ${ended.identity}`);
-    if (ended?.isToBlame) list(`failed ${ended.identity}`);
+  set(id: string, { cohort, ended, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
+    const list = (name: string) => this.#list(name, id, isPresent ? ended?.atMs ?? 0 : null);
+    const own = `${rollout} ${cohort}`;
+    this.#cohorts.add(cohort);
+    if (line !== undefined) list(`${line === "ready" || line === "offline" ? own : rollout} ${line}`);
+    if (taken !== undefined) list(`${own} taken ${taken}`);
+    if (taken !== undefined) list(`/taken ${taken}`);
+    if (ended !== undefined) list(`${own} ended ${ended.identity}`);
+    if (ended?.isToBlame) list(`${own} failed ${ended.identity}`);
+  }
+
+  /** The cohorts in which a device waits for the change or has taken it. */
+  cohorts(rollout: string, identities: readonly string[]): string[] {
+    const lists = ["ready", "offline", ...identities.map((identity) => `taken ${identity}`)];
+    return [...this.#cohorts].filter((cohort) => lists.some((name) => this.#lists.has(`${rollout} ${cohort} ${name}`)));
   }
 
   /** Longest waiting first. */
   inLine(rollout: string, line: "queued" | "underWay"): Iterable<string> {
-    return this.#lists.get(`${rollout} ${line}`)?.keys() ?? [];
+    return this.#ids(`${rollout} ${line}`);
   }
 
-  results(rollout: string, identities: readonly string[], sinceMs: number | undefined): Results {
+  /** Longest waiting first. */
+  waiting(rollout: string, cohort: string, line: "ready" | "offline"): Iterable<string> {
+    return this.#ids(`${rollout} ${cohort} ${line}`);
+  }
+
+  /** Without `among`, also the devices of other rollouts. */
+  *taken(identities: readonly string[], among?: { rollout: string; cohort: string }): Generator<string> {
+    const prefix = among === undefined ? "/" : `${among.rollout} ${among.cohort} `;
+    for (const identity of identities) yield* this.#ids(`${prefix}taken ${identity}`);
+  }
+
+  /** By cohort. */
+  results(rollout: string, identities: readonly string[], sinceMs: number | undefined): Map<string, Results> {
     const count = (name: string): number => {
       let sum = 0;
       for (const identity of identities) {
@@ -45,7 +75,13 @@ export class RolloutIndex {
       }
       return sum;
     };
-    return { ended: count("ended"), failed: count("failed") };
+    return new Map(
+      [...this.#cohorts].sort().map((name) => [name, { ended: count(`${name} ended`), failed: count(`${name} failed`) }]),
+    );
+  }
+
+  #ids(name: string): Iterable<string> {
+    return this.#lists.get(name)?.keys() ?? [];
   }
 
   #list(name: string, id: string, atMs: number | null): void {

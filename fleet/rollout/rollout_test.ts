@@ -13,8 +13,9 @@ import { rolloutRecord } from "../../contracts/rollout.ts";
 import { assertRejected } from "../../testing/assert/strict_decoder.ts";
 import { digest, release } from "../../testing/samples/operator_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
+import { brakeApplies } from "./brake.ts";
 import type { Target } from "./canaries.ts";
-import { brakeApplies, currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
+import { currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
 
@@ -27,6 +28,8 @@ function soaking(fleetSize: number) {
   const target: Target = {
     stage: "done",
     slot: undefined,
+    cohort: "x86_64 compiled",
+    hasRunBefore: false,
     isOnline: true,
     isOnHold: false,
     hasCanaryLabel: true,
@@ -42,7 +45,10 @@ function soaking(fleetSize: number) {
     candidates: new Map(longIds(fleetSize).map((id) => [id, target])),
     target: () => target,
     retirement: () => undefined,
-    results: () => ({ ended: 0, failed: 0 }),
+    results: () => new Map(),
+    isReturn: false,
+    cohorts: [],
+    inLine: () => [],
     uncounted: new Set(),
     underWay: [],
     queued: [],

@@ -271,7 +271,7 @@ export class Devices implements DeviceAccess {
     return planDevice(facts, {
       releases: fleet.releases,
       unreadable: fleet.unreadableReleases,
-      gate: (release) => isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name) : "open",
+      gate: (release, entrant) => isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name, entrant) : "open",
     }, bounds);
   }
 
@@ -372,7 +372,8 @@ export class Devices implements DeviceAccess {
     for (const name of recounted) releases.enqueue(name);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     const { desiredReason, desiredRelease } = device.status ?? {};
-    if (desiredReason === "Queued" && desiredRelease !== undefined) releases.enqueue(desiredRelease);
+    const isInLine = desiredReason === "Queued" || desiredReason === "WaitingForWave";
+    if (isInLine && desiredRelease !== undefined) releases.enqueue(desiredRelease);
     return change;
   }
 

@@ -6,19 +6,15 @@
  */
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { bounded } from "../../contracts/formats.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
-import {
-  acceptedCondition,
-  type ConditionInput,
-  nextConditions,
-  offlineTargetsLeft,
-  stalled,
-} from "../../fleet/conditions.ts";
+import { acceptedCondition, type ConditionInput, nextConditions, offlineTargetsLeft, stalled } from "../../fleet/conditions.ts";
 import { releaseSnapshots } from "../../fleet/releases/history.ts";
-import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
+import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { waveText } from "../../fleet/rollout/waves.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
@@ -67,9 +63,13 @@ export class Releases {
       change: releaseChange,
       read: (name) => store.get("AgentRelease", name),
       hasTargets: (release) => !fleet.targetsOf(release).next().done,
+      isReturn: ({ spec }) =>
+        Iterator.from(fleet.counts.devices).some(({ status }) =>
+          spec.artifacts.some(({ sha256 }) => status?.goodBinaries?.includes(sha256))
+        ),
       reach: (name) => fleet.devicesIn(fleet.release(name)?.spec.allowedGroups ?? []),
-      target: (name, id) => targetOf(name, devices().view(id)),
-      readTarget: async (name, id) => targetOf(name, await devices().readView(id)),
+      target: (name, id) => targetOf(fleet.release(name), devices().view(id)),
+      readTarget: async (name, id) => targetOf(fleet.release(name), await devices().readView(id)),
       heartbeatIntervalMs: () => devices().heartbeatIntervalMs,
       enqueue: (name) => this.#queue.add(name),
       enqueueDevice: (id) => devices().enqueue(id),
@@ -284,7 +284,7 @@ function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
   const hold = held(facts);
   // The other holds lift by themselves, and so does the brake if running upgrades succeed.
   const isFinal = hold.reason === "CanaryFailed" || hold.reason === "CanaryRestarted" ||
-    (hold.reason === "BrakeApplied" && upgrading === 0);
+    ((hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && failed + rolledBack + quarantined > 0)) && upgrading === 0);
   if (isFinal) return [stalled("Held", `${hold.reason}: ${hold.message}`)];
   // A tool that replaces one release by another creates the new one first, so a tie is no failure.
   if (ties > 0) {
@@ -311,7 +311,8 @@ function ready({ spec, counts, isPlacing }: ReleaseStatusFacts): ConditionInput 
 function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
   if (isPlacing) return { type: "Progressing", status: "True", ...PLACING };
   const { upgrading, pending } = counts;
-  const message = `${upgrading} upgrading, ${pending} waiting`;
+  const waves = pending > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
+  const message = bounded([`${upgrading} upgrading, ${pending} waiting`, ...waves.map(waveText)].join("; "));
   if (upgrading > 0) return { type: "Progressing", status: "True", reason: "Upgrading", message };
   if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
   if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };

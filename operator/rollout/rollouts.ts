@@ -11,7 +11,7 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import { decodeBytes } from "../../contracts/codec.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import { ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
+import { ROLLOUT_MAX_BYTES, WAVE_SIZE_MAX } from "../../contracts/limits.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
@@ -20,8 +20,10 @@ import {
   type Change,
   currentRollout,
   isRolloutOf,
+  listedIn,
   nextRollout,
   type RolloutFacts,
+  stopsAll,
 } from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -40,6 +42,8 @@ export const RELEASE_REREAD_MS = 1_000;
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
+/** How many devices the first step looks at, so that a small fleet starts without first being told to wait. */
+const FIRST_LOOK = 200;
 
 /** What a kind of resource supplies to be rolled out. `name` is that of a resource. */
 export interface RolloutKind<R extends Resource> {
@@ -50,6 +54,8 @@ export interface RolloutKind<R extends Resource> {
   /** Bypasses the caches. */
   read(name: string): Promise<R | null>;
   hasTargets(resource: R): boolean;
+  /** Whether the resource goes back to content that has run well. Asked only while canaries are being chosen. */
+  isReturn(resource: R): boolean;
   /** Every device that may be a target. */
   reach(name: string): Iterable<string>;
   /** Undefined if the device is not a target. */
@@ -73,6 +79,10 @@ interface Stored {
 
 /** Fresh reads by device id; `unreadable` if a person must fix the device's resource or groups. */
 type FreshTargets = ReadonlyMap<string, Target | "unreadable" | undefined>;
+
+/** Targets that the index does not list for a rollout yet. */
+type Unindexed = Readonly<Record<"waiting" | "taken", readonly string[]>>;
+const NOBODY: Unindexed = { waiting: [], taken: [] };
 
 export class Rollouts<R extends Resource> {
   readonly #context: OperatorContext;
@@ -129,9 +139,14 @@ export class Rollouts<R extends Resource> {
     }
     // Routine heartbeats are not events, so the devices that the rollout waits for are polled.
     const isPolling = next.members.length + next.inFlight.length > 0 || next.hold?.reason === "NoCanaryOnline";
-    const pauseMs = isPolling ? Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS) : ROLLOUT_STEP_MS;
+    const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
+    const unfinished = next.cohorts?.flatMap(({ offered, started }) => [...offered, ...started]).length ?? 0;
+    // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
+    const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
-    return isPolling ? pauseMs : null;
+    if (isPolling || next.cohorts?.some(({ soaks }) => soaks.length > 0)) return pollMs;
+    // A deferring device loses its place after a while.
+    return unfinished > 0 ? Math.max(pollMs, this.#kind.heartbeatIntervalMs()) : null;
   }
 
   /** Deletes the record of a resource that is gone. */
@@ -152,43 +167,74 @@ export class Rollouts<R extends Resource> {
     const record = currentRollout(change, stored, time.nowMs());
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || this.#kind.hasTargets(resource));
-    const guess = nextRollout(record, this.#facts(resource, new Map(), isDeciding ? fleet.canaries : undefined));
+    const unindexed = record === stored && !isDeciding ? NOBODY : this.#firstLook(name, change);
+    const facts = (fresh: FreshTargets, canaries?: Iterable<string>) => this.#facts(resource, fresh, unindexed, canaries);
+    const guess = nextRollout(record, facts(new Map(), isDeciding ? fleet.canaries : undefined));
     if (sameJson(guess, stored)) return guess;
     const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : undefined;
-    const leaving = new Set(record.inFlight).difference(new Set(guess.inFlight));
-    const decisive = new Set([...canaries ?? [], ...record.members.map(({ id }) => id), ...leaving]);
-    const fresh = await this.#readTargets(name, decisive);
-    const uncounted = record.inFlight.filter((id) => {
+    const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
+    const { inFlight, places } = listedIn(guess);
+    const fresh = await this.#readTargets(name, new Set([
+      ...canaries ?? [],
+      ...record.members.map(({ id }) => id),
+      ...record.cohorts?.flatMap(({ soaks }) => soaks.map(({ id }) => id)) ?? [],
+      ...record.inFlight.filter((id) => !inFlight.has(id)),
+      // A cohort that has just opened lists nobody.
+      ...guess.cohorts?.some(({ size }) => size !== undefined) ? offered.filter((id) => !places.has(id)) : [],
+    ]));
+    const uncounted = [...record.inFlight, ...offered].filter((id) => {
       const target = fresh.get(id);
       return !fresh.has(id) ||
         (typeof target === "object" && target.reportRevision !== this.#kind.target(name, id)?.reportRevision);
     });
-    return nextRollout(record, { ...this.#facts(resource, fresh, canaries), uncounted: new Set(uncounted) });
+    return nextRollout(record, { ...facts(fresh, canaries), uncounted: new Set(uncounted) });
   }
 
-  #facts(resource: R, fresh: FreshTargets, canaries?: Iterable<string>): RolloutFacts {
+  /** The index follows the devices' statuses, which do not show a new rollout yet. */
+  #firstLook(name: string, { attempts }: Change): Unindexed {
+    const kind = this.#kind;
+    const targets = (ids: Iterable<string>, limit: number) =>
+      Iterator.from(ids).filter((id) => kind.target(name, id) !== undefined).take(limit).toArray();
+    return {
+      waiting: targets(Iterator.from(kind.reach(name)).take(WAVE_SIZE_MAX), FIRST_LOOK),
+      taken: targets(kind.index.taken(attempts).take(WAVE_SIZE_MAX), WAVE_SIZE_MAX),
+    };
+  }
+
+  #facts(resource: R, fresh: FreshTargets, unindexed: Unindexed, canaries?: Iterable<string>): RolloutFacts {
     const { fleet, time } = this.#context;
     const { name } = resource.metadata;
-    const kind = this.#kind;
+    const { index } = this.#kind;
+    const change = this.#kind.change(resource);
+    const attempts = [...new Set([...this.of(resource)?.attempted ?? [], ...change.attempts])];
+    const known = new Map(fresh);
     const target = (id: string) => {
-      const found = fresh.has(id) ? fresh.get(id) : kind.target(name, id);
+      if (!known.has(id)) known.set(id, this.#kind.target(name, id));
+      const found = known.get(id);
       return found === "unreadable" ? undefined : found;
     };
     // An unreadable canary may be a target, so it counts as one that is offline.
     const candidates = canaries && [...canaries].map((id) => [id, target(id)] as const)
       .filter(([id, found]) => found?.hasCanaryLabel ?? fresh.get(id) === "unreadable");
+    const due = unindexed.waiting.filter((id) => target(id)?.stage === "due");
     return {
       nowMs: time.nowMs(),
-      change: kind.change(resource),
+      change,
       // Half an interval less, so that jitter does not add a heartbeat.
-      defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * kind.heartbeatIntervalMs(),
+      defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * this.#kind.heartbeatIntervalMs(),
       candidates: candidates && new Map(candidates),
+      isReturn: !!candidates?.length && this.#kind.isReturn(resource),
       target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
-      results: (identities, sinceMs) => kind.index.results(name, identities, sinceMs),
+      results: (identities, sinceMs) => index.results(name, identities, sinceMs),
       uncounted: new Set(),
-      underWay: kind.index.inLine(name, "underWay"),
-      queued: kind.index.inLine(name, "queued"),
+      underWay: index.inLine(name, "underWay"),
+      queued: index.inLine(name, "queued"),
+      cohorts: [...index.cohorts(name, attempts), ...[...due, ...unindexed.taken].flatMap((id) => target(id)?.cohort ?? [])],
+      *inLine(cohort, line) {
+        yield* line === "taken" ? unindexed.taken : due;
+        yield* line === "taken" ? index.taken(attempts, { rollout: name, cohort }) : index.waiting(name, cohort, line);
+      },
     };
   }
 
@@ -266,6 +312,8 @@ export class Rollouts<R extends Resource> {
     if (after === undefined) return stored;
     const affected = [
       new Set(before?.inFlight).symmetricDifference(new Set(after.inFlight)),
+      listedIn(after).places.symmetricDifference(before ? listedIn(before).places : new Set()),
+      before?.hold?.id === after.hold?.id ? [] : listedIn(after).places,
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
       before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
     ];
@@ -291,6 +339,8 @@ export class Rollouts<R extends Resource> {
 }
 
 /** Changes whenever the gate does for devices that the record does not list. */
-function stageOf({ releaseUid, identity, rule, openedAt, hold, members }: RolloutRecord): string {
-  return [releaseUid, identity, rule, openedAt, hold !== undefined && members.length === 0].join();
+function stageOf(record: RolloutRecord): string {
+  const { releaseUid, identity, rule, openedAt, hold, members, cohorts } = record;
+  const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
+  return [releaseUid, identity, rule, openedAt, hold !== undefined && members.length === 0, stopsAll(record), open].join();
 }

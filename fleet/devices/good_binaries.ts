@@ -1,0 +1,37 @@
+/**
+ * Remembers which agent binaries a device has run well, so that it can go back to one without waiting for a wave.
+ *
+ * @module
+ */
+import type { DeviceStatus } from "../../contracts/device_resource.ts";
+import { GOOD_BINARIES_MAX } from "../../contracts/limits.ts";
+
+/**
+ * A binary is judged when the device moves on from it: only then is it known how its whole stay went.
+ *
+ * @param status The next status, still without the list
+ */
+export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | undefined): DeviceStatus {
+  let good = previous?.goodBinaries ?? [];
+  const left = previous && binaryLeft(previous, status);
+  if (previous !== undefined && left !== undefined) {
+    const wasWell = previous.liveness === "Online" && previous.step === undefined && !previous.restartingSince;
+    good = [...good.filter((known) => known !== left), ...wasWell ? [left] : []];
+  }
+  if (status.upgrade?.failureClass === "version") {
+    good = good.filter((known) => known !== status.upgrade?.artifactSha256);
+  }
+  return good.length === 0 ? status : { ...status, goodBinaries: good.slice(-GOOD_BINARIES_MAX) };
+}
+
+/** The report of an attempt and the info of its agent may arrive in either order. */
+function binaryLeft({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
+  const hasMovedOn = upgrade?.attemptId !== next.upgrade?.attemptId || agentVersion !== next.agentVersion;
+  if (!hasMovedOn) return undefined;
+  // An older agent does not report its binary.
+  const wasInstalled = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
+  const binary = binarySha256 ?? (wasInstalled ? upgrade.artifactSha256 : undefined);
+  const isNew = upgrade?.attemptId !== next.upgrade?.attemptId;
+  const onTrial = [wasInstalled ? undefined : upgrade, isNew ? next.upgrade : undefined];
+  return onTrial.some((attempt) => attempt?.artifactSha256 === binary) ? undefined : binary;
+}

@@ -1,0 +1,49 @@
+/**
+ * Predicts a rollout's next step, by the rule that the operator applies.
+ *
+ * @module
+ */
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { Target } from "./canaries.ts";
+import { type Change, currentRollout, type Gate, gateOf, isRolloutOf, nextRollout } from "./rollout.ts";
+
+export interface RolloutPreview {
+  readonly record: RolloutRecord;
+  /** Of each target that is due. Those with `open` start at once. */
+  readonly gates: ReadonlyMap<string, Gate>;
+}
+
+/**
+ * @param targets As they would be after the change, by device id
+ * @param stored The rollout's record. Without it, the places of a rollout that goes on are inferred from the targets.
+ */
+export function previewRollout(
+  change: Change,
+  targets: ReadonlyMap<string, Target>,
+  nowMs: number,
+  stored?: RolloutRecord,
+): RolloutPreview {
+  const where = (matches: (target: Target) => boolean) => new Map([...targets].filter(([, target]) => matches(target)));
+  const due = where(({ stage }) => stage === "due");
+  const goesOn = stored === undefined
+    ? typeof change.summary === "object" && change.summary.identity === change.identity
+    : isRolloutOf(change, stored);
+  const taken = where(({ stage }) => stage !== "done" || (goesOn && stored === undefined));
+  const record = nextRollout(currentRollout(change, stored, nowMs), {
+    nowMs,
+    change,
+    // No soak ends during a preview.
+    defaultSoakMs: Infinity,
+    candidates: change.settings.paused || targets.size === 0 ? undefined : where((target) => target.hasCanaryLabel),
+    isReturn: targets.values().some((target) => target.hasRunBefore),
+    target: (id) => targets.get(id),
+    retirement: () => undefined,
+    results: () => new Map(),
+    uncounted: new Set(),
+    underWay: where(({ stage }) => stage === "underWay").keys(),
+    queued: due.keys(),
+    cohorts: [...new Set(targets.values().map(({ cohort }) => cohort))],
+    inLine: (_cohort, line) => (line === "taken" ? taken : due).keys(),
+  });
+  return { record, gates: new Map([...due].map(([id, target]) => [id, gateOf(record, change.settings, id, target)])) };
+}

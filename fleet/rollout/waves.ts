@@ -1,0 +1,228 @@
+/**
+ * Waves: a change reaches ten devices, and ten times as many once those have succeeded.
+ *
+ * Each cohort widens on its own successes, but the cohorts of one architecture share the first wave. A wave includes the
+ * waves before it. The record lists its devices, so whatever makes a device a target, it meets the same limit.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/limits.ts";
+import type { Canary, Cohort, WaveStatus } from "../../contracts/rollout.ts";
+import { judgeCanary, type Target } from "./canaries.ts";
+
+/** How many times as large as the wave before it a wave is. */
+const GROWTH = 10;
+/** A wave widens without one in this many of its devices. Some are always broken, slow or cut off. */
+const UNLUCKY_ONE_IN = 5;
+
+/** Devices that have taken the change, that wait and could start now, or that wait and are offline. */
+export type WaveLine = "taken" | "ready" | "offline";
+
+export interface WaveFacts {
+  readonly nowMs: number;
+  readonly soakMs: number;
+  /** How long a deferring device keeps its place. It then waits for another, so this spaces out its attempts. */
+  readonly deferralMs: number;
+  readonly cohorts: Iterable<string>;
+  /** Longest waiting first. It may name devices that do not belong. */
+  readonly inLine: (cohort: string, line: WaveLine) => Iterable<string>;
+  readonly target: (deviceId: string) => Target | undefined;
+  /** False for a device that must wait for the canaries. */
+  readonly isItsTurn: (deviceId: string) => boolean;
+  /** Devices that may have started without `target` showing it yet. */
+  readonly uncounted: ReadonlySet<string>;
+}
+
+/** A cohort's name begins with its architecture. */
+export function cohortName(arch: string | undefined, form?: string): string {
+  return [arch ?? "unknown", ...form === undefined ? [] : [form]].join(" ");
+}
+
+export function newCohort(name: string): Cohort {
+  return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
+}
+
+/** The devices that have a place in the cohort's wave. */
+export function placesOf({ offered, started, succeeded }: Cohort): string[] {
+  return [...succeeded, ...started, ...offered];
+}
+
+/** Records which devices have started and succeeded since the last step. */
+export function followWaves(known: readonly Cohort[], facts: WaveFacts): Cohort[] {
+  const added = [...new Set(facts.cohorts)].filter((name) => !known.some((cohort) => cohort.name === name));
+  const all = [...known, ...added.sort().map(newCohort)].slice(0, COHORTS_MAX);
+  return all.map((cohort) => cohort.size === undefined ? cohort : follow(cohort, facts));
+}
+
+function follow(cohort: Cohort, facts: WaveFacts): Cohort {
+  const listed = new Set(placesOf(cohort));
+  // After a lost record or a restore, only the devices know that they have taken the change.
+  const unlisted = Iterator.from(facts.inLine(cohort.name, "taken"))
+    .filter((id) => !listed.has(id) && belongs(cohort, facts.target(id)) && hasStarted(facts.target(id)))
+    .take(WAVE_SIZE_MAX - listed.size);
+  const offered = cohort.offered.filter((id) => !hasStarted(facts.target(id)));
+  const taken = new Set([...cohort.started, ...cohort.offered, ...unlisted]).difference(new Set(offered));
+  const verdicts = [...taken].map((id) => judge(cohort, id, facts));
+  const unfinished = verdicts.filter(({ state }) => state !== "succeeded").map(({ place }) => place);
+  return {
+    ...cohort,
+    offered: offered.filter((id) => facts.uncounted.has(id) || (belongs(cohort, facts.target(id)) && canWait(id))),
+    started: unfinished.map(({ id }) => id),
+    succeeded: [...cohort.succeeded, ...verdicts.filter(({ state }) => state === "succeeded").map((v) => v.place.id)],
+    soaks: unfinished.filter(({ soak }) => soak !== undefined).slice(0, FIRST_WAVE_SIZE),
+  };
+
+  function canWait(id: string): boolean {
+    return facts.isItsTurn(id) && facts.target(id)?.stage !== "incapable";
+  }
+}
+
+function belongs({ name }: Cohort, target: Target | undefined): target is Target {
+  return target?.cohort === name && !target.hasRunBefore;
+}
+
+/** A device that defers its attempt may have announced it, but has changed nothing. */
+function hasStarted(target: Target | undefined): boolean {
+  const { deferral, stage } = target ?? {};
+  return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
+}
+
+/** Judges a device that has started. An unlucky one may still recover. */
+function judge(cohort: Cohort, id: string, facts: WaveFacts): { place: Canary; state: "succeeded" | "busy" | "unlucky" } {
+  const place = cohort.soaks.find((soaking) => soaking.id === id) ?? { id };
+  const target = facts.target(id);
+  if (target === undefined) return { place, state: "unlucky" };
+  const { canary, state } = judgeCanary(place, target, mustSoak(cohort) ? facts.soakMs : 0);
+  if (state === "passed") return { place, state: "succeeded" };
+  return { place: mustSoak(cohort) ? canary : place, state: state === "waiting" ? "busy" : "unlucky" };
+}
+
+function mustSoak({ hasSoaked, wave }: Cohort): boolean {
+  return wave === 1 && !hasSoaked;
+}
+
+function unluckyOf(cohort: Cohort, facts: WaveFacts): string[] {
+  return cohort.started.filter((id) => judge(cohort, id, facts).state === "unlucky");
+}
+
+/** Lets every wave do without the devices that are unlucky now. */
+export function excuseUnlucky(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
+  return cohorts.map((cohort) => ({ ...cohort, excused: unluckyOf(cohort, facts).length }));
+}
+
+/** The cohorts whose places count against this one's size, including itself. */
+function sharing(cohort: Cohort, all: readonly Cohort[]): Cohort[] {
+  const architecture = ({ name }: Cohort) => name.split(" ")[0];
+  if (cohort.wave > 1) return [cohort];
+  return all.filter((other) => other.wave === 1 && architecture(other) === architecture(cohort));
+}
+
+function roomIn(cohort: Cohort, all: readonly Cohort[]): number {
+  return (cohort.size ?? Infinity) - sharing(cohort, all).flatMap(placesOf).length;
+}
+
+/** Whether the cohort's wave can do without this many of its devices. */
+function canSpare(cohort: Cohort, devices: number): boolean {
+  const places = placesOf(cohort).length;
+  return places > 0 && (devices - (cohort.excused ?? 0)) * UNLUCKY_ONE_IN <= places;
+}
+
+/** Widens each full wave that has succeeded, and gives the free places to the devices that wait. */
+export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohort[] {
+  const cohorts = before.map((cohort) => {
+    const isOver = roomIn(cohort, before) <= 0 && canSpare(cohort, cohort.offered.length + cohort.started.length);
+    return isOver ? widened(cohort) : cohort;
+  });
+  // Offline devices get only the places that nobody else wants.
+  for (const line of ["ready", "offline"] as const) {
+    for (const { name } of before) admit(cohorts, name, line, facts);
+  }
+  return cohorts;
+}
+
+function widened(cohort: Cohort): Cohort {
+  const places = placesOf(cohort).length;
+  const wave = cohort.wave + 1;
+  if (places < WAVE_SIZE_MAX) return { ...cohort, wave, size: Math.min(places * GROWTH, WAVE_SIZE_MAX), soaks: [] };
+  return resumedCohort({ cohort: cohort.name, number: wave });
+}
+
+/** Changes `cohorts`. A device that can start takes the place of one that cannot, if there is no other. */
+function admit(cohorts: Cohort[], name: string, line: "ready" | "offline", facts: WaveFacts): void {
+  const cohort = cohorts.find((known) => known.name === name);
+  if (cohort?.size === undefined) return;
+  const room = roomIn(cohort, cohorts);
+  const idle = line === "offline" ? [] : sharing(cohort, cohorts).flatMap(({ offered }) => offered)
+    .filter((id) => !facts.uncounted.has(id) && isIdle(facts.target(id), facts));
+  const admitted = [...waiting(cohort, line, facts).take(Math.max(0, room + idle.length))];
+  if (admitted.length === 0) return;
+  const displaced = new Set(idle.slice(0, Math.max(0, admitted.length - room)));
+  for (const [index, other] of cohorts.entries()) {
+    const offered = other.offered.filter((id) => !displaced.has(id));
+    cohorts[index] = { ...other, offered: other === cohort ? [...offered, ...admitted] : offered };
+  }
+}
+
+function isIdle(target: Target | undefined, { deferralMs, nowMs }: WaveFacts): boolean {
+  if (target === undefined || !target.isOnline || target.isOnHold) return true;
+  return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= deferralMs;
+}
+
+function* waiting(cohort: Cohort, line: "ready" | "offline", facts: WaveFacts): Generator<string> {
+  const seen = new Set(placesOf(cohort));
+  for (const id of facts.inLine(cohort.name, line)) {
+    if (seen.has(id)) continue;
+    seen.add(id);
+    const target = facts.target(id);
+    if (!belongs(cohort, target) || target.stage !== "due" || target.isOnHold) continue;
+    if (target.isOnline === (line === "ready")) yield id;
+  }
+}
+
+/** A wave that has too many unlucky devices to widen, while others wait for it. */
+export interface FailedWave {
+  readonly cohorts: readonly string[];
+  readonly number: number;
+  readonly places: number;
+  readonly unlucky: readonly string[];
+}
+
+export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
+  for (const cohort of cohorts) {
+    if (roomIn(cohort, cohorts) > 0) continue;
+    const wave = sharing(cohort, cohorts).filter((member) => placesOf(member).length > 0);
+    if (wave.some((member) => canSpare(member, unluckyOf(member, facts).length))) continue;
+    if (waiting(cohort, "ready", facts).next().done) continue;
+    return {
+      cohorts: wave.map(({ name }) => name),
+      number: cohort.wave,
+      places: wave.flatMap(placesOf).length,
+      unlucky: wave.flatMap((member) => unluckyOf(member, facts)),
+    };
+  }
+}
+
+export function waveStatus({ name, size, soaks, started, succeeded, wave }: Cohort): WaveStatus {
+  if (size === undefined) return { cohort: name, number: wave };
+  return defined({
+    cohort: name,
+    number: wave,
+    size,
+    started: started.length + succeeded.length,
+    succeeded: succeeded.length,
+    soaking: soaks.length || undefined,
+  });
+}
+
+/** A cohort in the wave that a status remembers. Its places are found again by {@link followWaves}. */
+export function resumedCohort({ cohort, number, size }: WaveStatus): Cohort {
+  return defined({ ...newCohort(cohort), wave: number, size });
+}
+
+/** Such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
+export function waveText({ cohort, number, size, soaking, started = 0, succeeded = 0 }: WaveStatus): string {
+  if (size === undefined) return `wave ${number} of ${cohort}: all remaining devices`;
+  const progress = [`${started} started`, ...soaking ? [`${soaking} soaking`] : [], `${succeeded} succeeded`];
+  return `wave ${number} of ${cohort} (up to ${size} devices): ${progress.join(", ")}`;
+}
