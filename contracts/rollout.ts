@@ -5,7 +5,14 @@
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
-import { COHORTS_MAX, FIRST_WAVE_SIZE, IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX, WAVE_SIZE_MAX } from "./limits.ts";
+import {
+  COHORTS_MAX,
+  FIRST_WAVE_SIZE,
+  IN_FLIGHT_MAX,
+  ROLLOUT_CANARIES_MAX,
+  ROLLOUT_IDENTITIES_MAX,
+  WAVE_SIZE_MAX,
+} from "./limits.ts";
 import { described } from "./schema.ts";
 
 /** Newest schema version of {@link rolloutRecord}. */
@@ -20,6 +27,8 @@ export const HOLD_REASONS = [
   "CanarySilent",
   "CanaryDeferred",
   "NoCanaryOnline",
+  "DevicesSilent",
+  "DevicesRestarting",
   "BrakeApplied",
   "WaveFailed",
 ] as const;
@@ -51,6 +60,7 @@ const shared = {
   canaries: described("How many canaries were chosen.", integer(0)),
   canariesPassed: described("Canaries that have run the version for the whole soak.", integer(0)),
   hold: described("Why no new upgrade starts, if the release is held.", optional(rolloutHold)),
+  dying: described("Devices that fell silent or keep restarting since they took the change.", optional(integer(0))),
 };
 
 const waveStatus = object({
@@ -74,6 +84,7 @@ export type WaveStatus = {
 /** Decodes `status.rollout` of a release. Its size does not depend on the fleet's. */
 export const rolloutStatus: Decoder<RolloutStatus> = object({
   ...shared,
+  soaking: described("Devices of a first wave that have yet to pass the soak.", optional(integer(0))),
   waves: described("Absent if an operator without waves opened the rollout.", optional(list(waveStatus, COHORTS_MAX))),
 });
 /** The summary of a rollout in a release's status. */
@@ -85,18 +96,20 @@ export type RolloutStatus = {
   readonly canaries: number;
   readonly canariesPassed: number;
   readonly hold?: RolloutHold;
+  readonly dying?: number;
+  readonly soaking?: number;
   readonly waves?: WaveStatus[];
 };
 
 const canary = object({
   id: deviceId,
-  soak: optional(object({ process: integer(0), since: instant })),
+  soak: optional(object({ process: integer(0), since: instant, boot: optional(integer(Number.MIN_SAFE_INTEGER)) })),
 });
 /** A device that gets a release first. */
 export type Canary = {
   readonly id: string;
   /** The agent process that was first seen running the version, and since when, by the broker's clock. */
-  readonly soak?: { readonly process: number; readonly since: string };
+  readonly soak?: { readonly process: number; readonly since: string; readonly boot?: number };
 };
 
 const cohort = object({
@@ -151,6 +164,7 @@ export type RolloutRecord = {
   readonly canaries: number;
   readonly canariesPassed: number;
   readonly hold?: RolloutHold;
+  readonly dying?: number;
   readonly releaseUid: string;
   /** The canaries that must pass. Empty once the rollout is open. */
   readonly members: Canary[];

@@ -263,7 +263,12 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
     case "WaitingForWave":
     case "ReleaseHeld":
     case "Queued": {
-      const why = { WaitingForCanaries: "waits for its canaries", WaitingForWave: "is still in an earlier wave", ReleaseHeld: "is held", Queued: "has a maxInFlight" };
+      const why = {
+        WaitingForCanaries: "waits for its canaries",
+        WaitingForWave: "is still in an earlier wave",
+        ReleaseHeld: "is held",
+        Queued: "has a maxInFlight",
+      };
       return advise(code, `Release ${desiredRelease} ${why[code]}, so this device has not started its upgrade`, [
         `see its progress: ${shell`fleetctl release status ${desiredRelease}`}`,
       ]);

@@ -25,7 +25,7 @@ import {
   type UpgradeFacts,
 } from "../releases/attempt.ts";
 import { entrantOf } from "../releases/rollout.ts";
-import type { Entrant, Gate } from "../rollout/rollout.ts";
+import type { Entrant, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
 import {
   type FailureMemory,

@@ -23,7 +23,7 @@ import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
 import { NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
-import type { ClosedGate } from "../rollout/rollout.ts";
+import type { ClosedGate } from "../rollout/gate.ts";
 
 /**
  * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
@@ -184,7 +184,9 @@ export interface UpgradeFacts {
   readonly receivedAtMs: number;
 }
 
-type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & { readonly rolledBack?: boolean };
+type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & {
+  readonly rolledBack?: boolean;
+};
 
 /** The inputs of a decision. Times are the broker's. */
 export interface AttemptFacts {

@@ -315,6 +315,9 @@ function holdAdvice(name: string, status: AgentReleaseStatus): Advice[] {
     CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
     NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
     BrakeApplied: [`see the errors: ${shell`fleetctl release devices ${name}`}`, "release a fixed version"],
+    WaveFailed: [look, "if a URL is wrong, correct it, and the release continues by itself", retry],
+    DevicesSilent: [look, "check their power and network; if they are fine, suspect the new version"],
+    DevicesRestarting: [`on ${hold.device}, see why the agent ends: journalctl -u fleet-agent`],
   } satisfies Record<HoldReason, string[]>;
   return [{
     code: hold.reason,

@@ -3,7 +3,12 @@
  *
  * @module
  */
-import { type AgentRelease, type AgentReleaseSpec, matchArtifact, releaseIdentity } from "../../contracts/agent_release.ts";
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  matchArtifact,
+  releaseIdentity,
+} from "../../contracts/agent_release.ts";
 import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
@@ -11,7 +16,8 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isRefusal } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { Target } from "../rollout/canaries.ts";
-import type { Change, Entrant } from "../rollout/rollout.ts";
+import type { Entrant } from "../rollout/gate.ts";
+import type { Change } from "../rollout/rollout.ts";
 import type { IndexEntry } from "../rollout/rollout_index.ts";
 import { cohortName } from "../rollout/waves.ts";
 import type { AttemptContent } from "./attempt.ts";

@@ -13,7 +13,7 @@ import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
-import { brakeApplies } from "./rollout.ts";
+import { brakeApplies } from "./brake.ts";
 import type { Tally } from "./tally.ts";
 
 /** A resource, with what tells one of its rollouts from the next. */

@@ -5,7 +5,8 @@
  */
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import type { Target } from "./canaries.ts";
-import { type Change, currentRollout, type Gate, gateOf, isRolloutOf, nextRollout } from "./rollout.ts";
+import { type Gate, gateOf } from "./gate.ts";
+import { type Change, currentRollout, nextRollout } from "./rollout.ts";
 
 export interface RolloutPreview {
   readonly record: RolloutRecord;
@@ -25,10 +26,9 @@ export function previewRollout(
 ): RolloutPreview {
   const where = (matches: (target: Target) => boolean) => new Map([...targets].filter(([, target]) => matches(target)));
   const due = where(({ stage }) => stage === "due");
-  const goesOn = stored === undefined
-    ? typeof change.summary === "object" && change.summary.identity === change.identity
-    : isRolloutOf(change, stored);
-  const taken = where(({ stage }) => stage !== "done" || (goesOn && stored === undefined));
+  const isInferred = stored === undefined && typeof change.summary === "object" &&
+    change.summary.identity === change.identity;
+  const taken = where(() => isInferred);
   const record = nextRollout(currentRollout(change, stored, nowMs), {
     nowMs,
     change,

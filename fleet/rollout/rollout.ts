@@ -19,9 +19,18 @@ import {
   type RolloutStatus,
 } from "../../contracts/rollout.ts";
 import { partialList } from "../display/format.ts";
-import { brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
+import { BRAKE_FAILURES_MIN, brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
 import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
-import { advanceWaves, excuseUnlucky, failedWave, followWaves, placesOf, resumedCohort, type WaveFacts, waveStatus } from "./waves.ts";
+import { type Gate, gateOf, isDecided, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
+import {
+  advanceWaves,
+  excuseUnlucky,
+  failedWave,
+  followWaves,
+  resumedCohort,
+  type WaveFacts,
+  waveStatus,
+} from "./waves.ts";
 
 /** How many slots and places fit in a record together, with the longest ids. */
 const LISTED_MAX = 6_500;
@@ -80,70 +89,15 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
   }
   if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
   // The record was lost. The status remembers the waves and the brake, but canaries must be chosen again.
-  const { waves, ...remembered } = summary;
+  const { soaking: _soaking, waves, ...remembered } = summary;
   return defined({ ...fresh, ...remembered, cohorts: waves?.map(resumedCohort) });
 }
 
 export function rolloutSummary(record: RolloutRecord): RolloutStatus {
-  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, cohorts } = record;
+  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, cohorts } = record;
   const waves = cohorts?.map(waveStatus);
-  return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, waves });
-}
-
-/** Why a rollout keeps a device from getting its attempt. */
-export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
-
-/** Whether a device may get an attempt. `undecided` lasts only until the rollout's next step. */
-export type Gate = "open" | "undecided" | ClosedGate;
-
-/** What a device's gate depends on, besides the record. */
-export type Entrant = Pick<Target, "cohort" | "hasRunBefore">;
-
-const LISTED = new WeakMap<RolloutRecord, Record<"members" | "places" | "inFlight", ReadonlySet<string>>>();
-
-/** The record's lists as sets. */
-export function listedIn(record: RolloutRecord): Record<"members" | "places" | "inFlight", ReadonlySet<string>> {
-  let listed = LISTED.get(record);
-  if (listed === undefined) {
-    const { cohorts, inFlight, members } = record;
-    const places = new Set(cohorts?.flatMap(placesOf));
-    LISTED.set(record, listed = { members: new Set(members.map(({ id }) => id)), places, inFlight: new Set(inFlight) });
-  }
-  return listed;
-}
-
-export function gateOf(
-  record: RolloutRecord | undefined,
-  { maxInFlight }: RolloutSettings,
-  deviceId: string,
-  { cohort, hasRunBefore }: Entrant,
-): Gate {
-  if (record === undefined || (record.rule === "Undecided" && record.hold === undefined)) return "undecided";
-  const { inFlight, places } = listedIn(record);
-  if (hasRunBefore) {
-    if (stopsAll(record)) return "ReleaseHeld";
-  } else {
-    // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
-    if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
-    if (stopsAttempts(record)) return "ReleaseHeld";
-    const isOpen = record.cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
-    if (!isOpen && !places.has(deviceId)) return "WaitingForWave";
-  }
-  return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
-}
-
-function isTurnOf(record: RolloutRecord, deviceId: string): boolean {
-  return record.openedAt !== undefined || listedIn(record).members.has(deviceId);
-}
-
-/** A deferring canary must keep its attempt: without one it has nothing to defer, and the hold would come and go. */
-function stopsAttempts({ hold }: RolloutRecord): boolean {
-  return hold !== undefined && hold.reason !== "CanaryDeferred";
-}
-
-/** Whether the hold also stops the devices that skip the canaries and the waves. */
-export function stopsAll({ hold }: RolloutRecord): boolean {
-  return hold !== undefined && !hold.reason.includes("Canary") && hold.reason !== "WaveFailed";
+  const soaking = waves?.reduce((sum, wave) => sum + (wave.soaking ?? 0), 0) || undefined;
+  return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, soaking, waves });
 }
 
 export interface RolloutFacts extends Pick<WaveFacts, "inLine"> {
@@ -175,8 +129,10 @@ export function nextRollout(record: RolloutRecord, facts: RolloutFacts): Rollout
   let next: RolloutRecord = { ...record, attempted: attempted.slice(-ROLLOUT_IDENTITIES_MAX) };
   if (next.hold !== undefined && next.hold.id === settings.acknowledgedHold) next = proceed(next, facts);
   if (next.rule === "Undecided") next = decideRule(next, facts);
-  if (next.rule === "CanariesFirst" && next.openedAt === undefined && !stopsAll(next)) next = followCanaries(next, facts);
-  if (next.rule !== "Unguarded") next = judgeBrake(next, facts);
+  if (next.rule === "CanariesFirst" && next.openedAt === undefined && !stopsAll(next)) {
+    next = followCanaries(next, facts);
+  }
+  if (next.rule !== "Unguarded" && isDecided(next)) next = judgeBrake(next, facts);
   if (next.rule !== "Undecided") next = judgeWaves(next, facts);
   return { ...next, inFlight: assignSlots(next, facts) };
 }
@@ -241,18 +197,19 @@ function judgeBrake(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   const results = facts.results(attempted, proceededAt === undefined ? undefined : Date.parse(proceededAt));
   const { ended, failed } = totalOf(results);
   const isBraked = hold?.reason === "BrakeApplied";
+  if (stopsAll(record) && !isBraked) return record;
   // Only further results can release the brake. An operator that lags behind sees fewer.
   if (isBraked && ended <= (brakedAfter ?? Infinity)) return record;
   // Canaries have holds of their own. Until they have passed, the brake is for the devices that skip them.
-  const isTooEarly = openedAt === undefined && (record.rule === "Undecided" && hold === undefined ||
-    !brakeApplies({ ended, failed: failed - record.members.filter(({ id }) => facts.target(id)?.stage === "failed").length }));
+  const failedCanaries = record.members.filter(({ id }) => facts.target(id)?.stage === "failed").length;
+  const isTooEarly = openedAt === undefined && !brakeApplies({ ended, failed: failed - failedCanaries });
   const problem = isTooEarly ? undefined : brakeProblem(results, facts.change.title);
   if (problem === undefined) return isBraked ? unheld(record) : record;
   return { ...held(record, facts, "BrakeApplied", problem), brakedAfter: ended };
 }
 
 function waveFacts(record: RolloutRecord, facts: RolloutFacts): WaveFacts {
-  const common = { ...facts, soakMs: soakMsOf(facts), deferralMs: facts.defaultSoakMs };
+  const common = { ...facts, soakMs: soakMsOf(facts), deferralMs: facts.defaultSoakMs, overdueMs: facts.defaultSoakMs };
   if (record.openedAt !== undefined) return { ...common, isItsTurn: () => true };
   const { members } = listedIn(record);
   return {
@@ -270,7 +227,9 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
   const facts = waveFacts(record, rolloutFacts);
   const followed = followWaves(record.cohorts ?? [], facts);
   const isOwnHold = record.hold?.reason === "WaveFailed";
-  if (stopsAttempts(record) && !isOwnHold) return { ...record, cohorts: followed };
+  if ((stopsAttempts(record) && !isOwnHold) || (record.dying ?? 0) >= BRAKE_FAILURES_MIN) {
+    return { ...record, cohorts: followed };
+  }
   const failed = failedWave(followed, facts);
   if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
   const { cohorts, number, places, unlucky } = failed;

@@ -76,7 +76,9 @@ export class RolloutIndex {
       return sum;
     };
     return new Map(
-      [...this.#cohorts].sort().map((name) => [name, { ended: count(`${name} ended`), failed: count(`${name} failed`) }]),
+      [...this.#cohorts].sort().map((
+        name,
+      ) => [name, { ended: count(`${name} ended`), failed: count(`${name} failed`) }]),
     );
   }
 

@@ -24,6 +24,8 @@ export interface WaveFacts {
   readonly soakMs: number;
   /** How long a deferring device keeps its place. It then waits for another, so this spaces out its attempts. */
   readonly deferralMs: number;
+  /** After how long without a heartbeat a device may have died, although it still counts as online. */
+  readonly overdueMs: number;
   readonly cohorts: Iterable<string>;
   /** Longest waiting first. It may name devices that do not belong. */
   readonly inLine: (cohort: string, line: WaveLine) => Iterable<string>;
@@ -64,18 +66,18 @@ function follow(cohort: Cohort, facts: WaveFacts): Cohort {
   const offered = cohort.offered.filter((id) => !hasStarted(facts.target(id)));
   const taken = new Set([...cohort.started, ...cohort.offered, ...unlisted]).difference(new Set(offered));
   const verdicts = [...taken].map((id) => judge(cohort, id, facts));
+  const keepsOffer = (id: string) => {
+    const target = facts.target(id);
+    return facts.uncounted.has(id) || (belongs(cohort, target) && target.stage !== "incapable" && facts.isItsTurn(id));
+  };
   const unfinished = verdicts.filter(({ state }) => state !== "succeeded").map(({ place }) => place);
   return {
     ...cohort,
-    offered: offered.filter((id) => facts.uncounted.has(id) || (belongs(cohort, facts.target(id)) && canWait(id))),
+    offered: offered.filter(keepsOffer),
     started: unfinished.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...verdicts.filter(({ state }) => state === "succeeded").map((v) => v.place.id)],
     soaks: unfinished.filter(({ soak }) => soak !== undefined).slice(0, FIRST_WAVE_SIZE),
   };
-
-  function canWait(id: string): boolean {
-    return facts.isItsTurn(id) && facts.target(id)?.stage !== "incapable";
-  }
 }
 
 function belongs({ name }: Cohort, target: Target | undefined): target is Target {
@@ -89,7 +91,11 @@ function hasStarted(target: Target | undefined): boolean {
 }
 
 /** Judges a device that has started. An unlucky one may still recover. */
-function judge(cohort: Cohort, id: string, facts: WaveFacts): { place: Canary; state: "succeeded" | "busy" | "unlucky" } {
+function judge(
+  cohort: Cohort,
+  id: string,
+  facts: WaveFacts,
+): { place: Canary; state: "succeeded" | "busy" | "unlucky" } {
   const place = cohort.soaks.find((soaking) => soaking.id === id) ?? { id };
   const target = facts.target(id);
   if (target === undefined) return { place, state: "unlucky" };
@@ -132,13 +138,20 @@ function canSpare(cohort: Cohort, devices: number): boolean {
 export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohort[] {
   const cohorts = before.map((cohort) => {
     const isOver = roomIn(cohort, before) <= 0 && canSpare(cohort, cohort.offered.length + cohort.started.length);
-    return isOver ? widened(cohort) : cohort;
+    return isOver && isFirstWaveAlive(cohort, facts) ? widened(cohort) : cohort;
   });
   // Offline devices get only the places that nobody else wants.
   for (const line of ["ready", "offline"] as const) {
     for (const { name } of before) admit(cohorts, name, line, facts);
   }
   return cohorts;
+}
+
+/** Later waves do not soak, and silence takes minutes to show. So a wave waits while the first devices are overdue. */
+function isFirstWaveAlive({ succeeded }: Cohort, { nowMs, overdueMs, target }: WaveFacts): boolean {
+  const first = succeeded.slice(0, FIRST_WAVE_SIZE).map(target);
+  const overdue = first.filter((device) => device?.isOnline && nowMs - (device.heartbeatAtMs ?? nowMs) > overdueMs);
+  return overdue.length * UNLUCKY_ONE_IN <= first.length;
 }
 
 function widened(cohort: Cohort): Cohort {
@@ -201,6 +214,12 @@ export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): Failed
       unlucky: wave.flatMap((member) => unluckyOf(member, facts)),
     };
   }
+  return undefined;
+}
+
+/** Whether time alone can change the waves: a soak ends, a device defers too long, or an overdue heartbeat comes. */
+export function dependsOnTime(cohorts: readonly Cohort[]): boolean {
+  return cohorts.some((cohort) => cohort.soaks.length > 0 || roomIn(cohort, cohorts) <= 0);
 }
 
 export function waveStatus({ name, size, soaks, started, succeeded, wave }: Cohort): WaveStatus {

@@ -90,7 +90,15 @@ Deno.test("every liveness, startup step and blocked cause is healthy or reported
 });
 
 Deno.test("every reason of a device is healthy or reported once, with or without its release", async () => {
-  const waiting = ["Pending", "Upgrading", "Queued", "WaitingForCanaries", "WaitingForWave", "Paused", "ReleaseHeld"] as const;
+  const waiting = [
+    "Pending",
+    "Upgrading",
+    "Queued",
+    "WaitingForCanaries",
+    "WaitingForWave",
+    "Paused",
+    "ReleaseHeld",
+  ] as const;
   const healthy = ["UpToDate", "NoRelease", "OnHold", "Retired", ...waiting] as const;
   const all = [...DESIRED_REASONS, NEWER];
   await walk(all, healthy, (reason) => devices(target(reason, 90)));

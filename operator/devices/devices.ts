@@ -20,7 +20,7 @@ import { isShared } from "../../fleet/devices/shared_id.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
 import { attemptIdOf, type DeviceView } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { gateOf } from "../../fleet/rollout/rollout.ts";
+import { gateOf } from "../../fleet/rollout/gate.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
@@ -271,7 +271,8 @@ export class Devices implements DeviceAccess {
     return planDevice(facts, {
       releases: fleet.releases,
       unreadable: fleet.unreadableReleases,
-      gate: (release, entrant) => isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name, entrant) : "open",
+      gate: (release, entrant) =>
+        isGated ? gateOf(releases.rollouts.of(release), release.spec, device.metadata.name, entrant) : "open",
     }, bounds);
   }
 

@@ -8,7 +8,13 @@ import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../c
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
 import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
-import { acceptedCondition, type ConditionInput, nextConditions, offlineTargetsLeft, stalled } from "../../fleet/conditions.ts";
+import {
+  acceptedCondition,
+  type ConditionInput,
+  nextConditions,
+  offlineTargetsLeft,
+  stalled,
+} from "../../fleet/conditions.ts";
 import { releaseSnapshots } from "../../fleet/releases/history.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
@@ -284,7 +290,8 @@ function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
   const hold = held(facts);
   // The other holds lift by themselves, and so does the brake if running upgrades succeed.
   const isFinal = hold.reason === "CanaryFailed" || hold.reason === "CanaryRestarted" ||
-    ((hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && failed + rolledBack + quarantined > 0)) && upgrading === 0);
+    ((hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && failed + rolledBack + quarantined > 0)) &&
+      upgrading === 0);
   if (isFinal) return [stalled("Held", `${hold.reason}: ${hold.message}`)];
   // A tool that replaces one release by another creates the new one first, so a tie is no failure.
   if (ties > 0) {

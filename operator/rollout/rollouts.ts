@@ -16,24 +16,24 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
 import {
   type Change,
   currentRollout,
   isRolloutOf,
-  listedIn,
   nextRollout,
   type RolloutFacts,
-  stopsAll,
 } from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { dependsOnTime } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
+import { RecentReads } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
 
 /** How long one read of a resource is reused for the attempts of all devices, in ms. */
@@ -49,6 +49,8 @@ const FIRST_LOOK = 200;
 export interface RolloutKind<R extends Resource> {
   /** Holds the records, by name. */
   readonly bucket: BucketName;
+  /** Comes before each name, if the bucket is shared. It begins with `_`, which no name does. */
+  readonly keyPrefix?: string;
   readonly index: RolloutIndex;
   change(resource: R): Change;
   /** Bypasses the caches. */
@@ -99,10 +101,13 @@ export class Rollouts<R extends Resource> {
     this.#kind = kind;
     this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
     const onRevision = (key: string, revision: number | null) => {
-      if (malformed.decodeKey(kind.bucket, key, resourceName) !== undefined) this.#isAt(key, revision);
+      const { keyPrefix = "" } = kind;
+      if (!key.startsWith(keyPrefix) || key.startsWith("_", keyPrefix.length)) return;
+      const name = malformed.decodeKey(kind.bucket, key.slice(keyPrefix.length), resourceName);
+      if (name !== undefined) this.#isAt(name, revision);
     };
     inform(bucketSource(kind.bucket, () => bucket(kind.bucket), ">"), {
-      cachedKeys: () => new Set(this.#stored.keys()),
+      cachedKeys: () => new Set(this.#stored.keys().map((name) => this.#key(name))),
       onPut: ({ key, revision }) => onRevision(key, revision),
       onDelete: (key) => onRevision(key, null),
     });
@@ -144,9 +149,7 @@ export class Rollouts<R extends Resource> {
     // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
     const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
-    if (isPolling || next.cohorts?.some(({ soaks }) => soaks.length > 0)) return pollMs;
-    // A deferring device loses its place after a while.
-    return unfinished > 0 ? Math.max(pollMs, this.#kind.heartbeatIntervalMs()) : null;
+    return isPolling || dependsOnTime(next.cohorts ?? []) ? pollMs : null;
   }
 
   /** Deletes the record of a resource that is gone. */
@@ -157,7 +160,7 @@ export class Rollouts<R extends Resource> {
     const entry = await this.#get(name);
     // The resource may be too new for our cache.
     if (entry === null || await this.#kind.read(name) !== null) return;
-    await (await this.#bucket()).delete(name, entry.revision);
+    await (await this.#bucket()).delete(this.#key(name), entry.revision);
   }
 
   async #decide(resource: R, stored: RolloutRecord | undefined): Promise<RolloutRecord> {
@@ -167,21 +170,25 @@ export class Rollouts<R extends Resource> {
     const record = currentRollout(change, stored, time.nowMs());
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || this.#kind.hasTargets(resource));
-    const unindexed = record === stored && !isDeciding ? NOBODY : this.#firstLook(name, change);
-    const facts = (fresh: FreshTargets, canaries?: Iterable<string>) => this.#facts(resource, fresh, unindexed, canaries);
+    const unindexed = record !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
+    const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
+      this.#facts(resource, fresh, unindexed, canaries);
     const guess = nextRollout(record, facts(new Map(), isDeciding ? fleet.canaries : undefined));
     if (sameJson(guess, stored)) return guess;
     const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : undefined;
     const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
     const { inFlight, places } = listedIn(guess);
-    const fresh = await this.#readTargets(name, new Set([
-      ...canaries ?? [],
-      ...record.members.map(({ id }) => id),
-      ...record.cohorts?.flatMap(({ soaks }) => soaks.map(({ id }) => id)) ?? [],
-      ...record.inFlight.filter((id) => !inFlight.has(id)),
-      // A cohort that has just opened lists nobody.
-      ...guess.cohorts?.some(({ size }) => size !== undefined) ? offered.filter((id) => !places.has(id)) : [],
-    ]));
+    const fresh = await this.#readTargets(
+      name,
+      new Set([
+        ...canaries ?? [],
+        ...record.members.map(({ id }) => id),
+        ...record.cohorts?.flatMap(({ soaks }) => soaks.map(({ id }) => id)) ?? [],
+        ...record.inFlight.filter((id) => !inFlight.has(id)),
+        // A cohort that has just opened lists nobody.
+        ...guess.cohorts?.some(({ size }) => size !== undefined) ? offered.filter((id) => !places.has(id)) : [],
+      ]),
+    );
     const uncounted = [...record.inFlight, ...offered].filter((id) => {
       const target = fresh.get(id);
       return !fresh.has(id) ||
@@ -223,14 +230,17 @@ export class Rollouts<R extends Resource> {
       // Half an interval less, so that jitter does not add a heartbeat.
       defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * this.#kind.heartbeatIntervalMs(),
       candidates: candidates && new Map(candidates),
-      isReturn: !!candidates?.length && this.#kind.isReturn(resource),
+      isReturn: !!candidates?.length && this.of(resource)?.hold === undefined && this.#kind.isReturn(resource),
       target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
       results: (identities, sinceMs) => index.results(name, identities, sinceMs),
       uncounted: new Set(),
       underWay: index.inLine(name, "underWay"),
       queued: index.inLine(name, "queued"),
-      cohorts: [...index.cohorts(name, attempts), ...[...due, ...unindexed.taken].flatMap((id) => target(id)?.cohort ?? [])],
+      cohorts: [
+        ...index.cohorts(name, attempts),
+        ...[...due, ...unindexed.taken].flatMap((id) => target(id)?.cohort ?? []),
+      ],
       *inLine(cohort, line) {
         yield* line === "taken" ? unindexed.taken : due;
         yield* line === "taken" ? index.taken(attempts, { rollout: name, cohort }) : index.waiting(name, cohort, line);
@@ -275,7 +285,7 @@ export class Rollouts<R extends Resource> {
     if (!isSameSpec(resource, await this.#kind.read(name))) return false;
     // Whatever the outcome, the next step reads the record again.
     this.#outdated.add(name);
-    const result = await compareAndSet(await this.#bucket(), name, documentBytes(record), revision);
+    const result = await compareAndSet(await this.#bucket(), this.#key(name), documentBytes(record), revision);
     if (!result.ok && !wasObserved(result)) return false;
     const { hold, openedAt, rule } = record;
     const { noun } = this.#kind.change(resource);
@@ -300,7 +310,7 @@ export class Rollouts<R extends Resource> {
     const revision = entry?.revision ?? null;
     if (known?.revision === revision) return known;
     const { value, problem } = tryDecode(() => entry && decodeBytes(rolloutRecord, entry.value, ROLLOUT_MAX_BYTES));
-    this.#context.malformed.report(this.#kind.bucket, name, problem);
+    this.#context.malformed.report(this.#kind.bucket, this.#key(name), problem);
     return this.#cache(name, { record: value ?? undefined, revision });
   }
 
@@ -312,7 +322,7 @@ export class Rollouts<R extends Resource> {
     if (after === undefined) return stored;
     const affected = [
       new Set(before?.inFlight).symmetricDifference(new Set(after.inFlight)),
-      listedIn(after).places.symmetricDifference(before ? listedIn(before).places : new Set()),
+      listedIn(after).places.symmetricDifference(before ? listedIn(before).places : new Set<string>()),
       before?.hold?.id === after.hold?.id ? [] : listedIn(after).places,
       [...before?.members ?? [], ...after.members].map(({ id }) => id),
       before && stageOf(before) === stageOf(after) ? [] : this.#kind.reach(name),
@@ -330,7 +340,11 @@ export class Rollouts<R extends Resource> {
   }
 
   async #get(name: string): Promise<BusEntry | null> {
-    return await (await this.#bucket()).get(name);
+    return await (await this.#bucket()).get(this.#key(name));
+  }
+
+  #key(name: string): string {
+    return (this.#kind.keyPrefix ?? "") + name;
   }
 
   #bucket(): Promise<KvBucket> {
@@ -342,5 +356,6 @@ export class Rollouts<R extends Resource> {
 function stageOf(record: RolloutRecord): string {
   const { releaseUid, identity, rule, openedAt, hold, members, cohorts } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
-  return [releaseUid, identity, rule, openedAt, hold !== undefined && members.length === 0, stopsAll(record), open].join();
+  return [releaseUid, identity, rule, openedAt, hold !== undefined && members.length === 0, stopsAll(record), open]
+    .join();
 }

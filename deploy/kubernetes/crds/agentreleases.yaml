@@ -356,8 +356,8 @@ spec:
                       maxLength: 64
                       pattern: ^[0-9a-f]{64}$
                     rule:
-                      description: Frozen once it is not Undecided. Unguarded means that an operator without canaries and brake began the
-                        release.
+                      description: AllAtOnce means that there are no canaries; waves still apply. Unguarded means that an operator without
+                        rollouts began it.
                       type: string
                       enum:
                         - Undecided
@@ -410,7 +410,7 @@ spec:
                           maxLength: 128
                           pattern: ^[A-Z][A-Za-z0-9]*$
                         device:
-                          description: The first canary with this problem. A device id (lower-case letters, digits and inner hyphens), up to 63
+                          description: The first device with this problem. A device id (lower-case letters, digits and inner hyphens), up to 63
                             characters.
                           type: string
                           minLength: 1
@@ -420,6 +420,63 @@ spec:
                           description: What happened. Text, up to 1024 characters.
                           type: string
                           maxLength: 1024
+                    dying:
+                      description: Devices that fell silent or keep restarting since they took the change.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    soaking:
+                      description: Devices of a first wave that have yet to pass the soak.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    waves:
+                      description: Absent if an operator without waves opened the rollout. Up to 16 items.
+                      type: array
+                      maxItems: 16
+                      items:
+                        type: object
+                        required:
+                          - cohort
+                          - number
+                        properties:
+                          cohort:
+                            description: An architecture, and for a release a build type. One line of text, up to 128 characters.
+                            type: string
+                            maxLength: 128
+                            pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                          number:
+                            description: Which wave these devices are in, from 1. At least 1.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 9007199254740991
+                          size:
+                            description: How many may have the change, earlier waves included. Absent once all may. At least 1.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 9007199254740991
+                          started:
+                            description: How many have taken the change.
+                            type: integer
+                            format: int64
+                            minimum: 0
+                            maximum: 9007199254740991
+                          soaking:
+                            description: How many run it, and have yet to pass the soak.
+                            type: integer
+                            format: int64
+                            minimum: 0
+                            maximum: 9007199254740991
+                          succeeded:
+                            description: How many have succeeded. The wave widens at four in five.
+                            type: integer
+                            format: int64
+                            minimum: 0
+                            maximum: 9007199254740991
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -477,9 +477,22 @@ spec:
                         maxLength: 24
                         pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                         format: date-time
+                      rolledBack:
+                        description: Whether the device had switched to it, and went back.
+                        type: boolean
                       blocking:
                         description: Whether this failure is why the desired release is Failed.
                         type: boolean
+                goodBinaries:
+                  description: "Digests of earlier binaries that ran well, newest last. The device goes back to one without waiting for a
+                    wave. Up to 4 items. Each item: a SHA-256 in lower-case hexadecimal, up to 64 characters."
+                  type: array
+                  maxItems: 4
+                  items:
+                    type: string
+                    minLength: 1
+                    maxLength: 64
+                    pattern: ^[0-9a-f]{64}$
                 localHold:
                   description: The hold that 'fleet-updater hold' set on the device, as last reported.
                   type: object

@@ -1,0 +1,69 @@
+/**
+ * What a rollout's record allows one device.
+ *
+ * @module
+ */
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import type { Target } from "./canaries.ts";
+import { placesOf } from "./waves.ts";
+
+/** Why a rollout keeps a device from getting its attempt. */
+export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
+
+/** Whether a device may get an attempt. `undecided` lasts only until the rollout's next step. */
+export type Gate = "open" | "undecided" | ClosedGate;
+
+/** What a device's gate depends on, besides the record. */
+export type Entrant = Pick<Target, "cohort" | "hasRunBefore">;
+
+type Listed = Readonly<Record<"members" | "places" | "inFlight", ReadonlySet<string>>>;
+const LISTED = new WeakMap<RolloutRecord, Listed>();
+
+/** The record's lists as sets. */
+export function listedIn(record: RolloutRecord): Listed {
+  let listed = LISTED.get(record);
+  if (listed === undefined) {
+    const { cohorts, inFlight, members } = record;
+    const places = new Set(cohorts?.flatMap(placesOf));
+    LISTED.set(record, listed = { members: new Set(members.map(({ id }) => id)), places, inFlight: new Set(inFlight) });
+  }
+  return listed;
+}
+
+export function gateOf(
+  record: RolloutRecord | undefined,
+  { maxInFlight }: { readonly maxInFlight?: number },
+  deviceId: string,
+  { cohort, hasRunBefore }: Entrant,
+): Gate {
+  if (record === undefined || !isDecided(record)) return "undecided";
+  const { inFlight, places } = listedIn(record);
+  if (hasRunBefore) {
+    if (stopsAll(record)) return "ReleaseHeld";
+  } else {
+    // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
+    if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
+    if (stopsAttempts(record)) return "ReleaseHeld";
+    const isOpen = record.cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
+    if (!isOpen && !places.has(deviceId)) return "WaitingForWave";
+  }
+  return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
+}
+
+export function isDecided({ hold, rule }: RolloutRecord): boolean {
+  return rule !== "Undecided" || hold !== undefined;
+}
+
+function isTurnOf(record: RolloutRecord, deviceId: string): boolean {
+  return record.openedAt !== undefined || listedIn(record).members.has(deviceId);
+}
+
+/** A deferring canary must keep its attempt: without one it has nothing to defer, and the hold would come and go. */
+export function stopsAttempts({ hold }: RolloutRecord): boolean {
+  return hold !== undefined && hold.reason !== "CanaryDeferred";
+}
+
+/** Whether the hold also stops the devices that skip the canaries and the waves. */
+export function stopsAll({ hold }: RolloutRecord): boolean {
+  return hold !== undefined && !hold.reason.includes("Canary") && hold.reason !== "WaveFailed";
+}
