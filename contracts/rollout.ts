@@ -153,6 +153,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
   proceededAt: optional(instant),
   brakedAfter: optional(integer(0)),
+  doubtedAt: optional(instant),
 });
 /** The state of a rollout that operators share. */
 export type RolloutRecord = {
@@ -178,4 +179,6 @@ export type RolloutRecord = {
   readonly proceededAt?: string;
   /** How many attempts had ended when the brake was last judged to apply. */
   readonly brakedAfter?: number;
+  /** Since when silent devices may be either dying or in an outage. Nothing starts until that is clear. */
+  readonly doubtedAt?: string;
 };

@@ -45,6 +45,8 @@ export type InfoReport = InfoMembers & {
   readonly receivedAtMs: number;
   /** Differs for each agent process. */
   readonly process?: number;
+  /** Differs for each boot. */
+  readonly boot?: number;
 };
 
 /** The parts of an upgrade status that the decision and the device's status need. */

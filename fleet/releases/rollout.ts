@@ -13,12 +13,13 @@ import { type AgentUpgradeStatus, isTerminalPhase } from "../../contracts/agent_
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { canonicalDigest, sha256Hex } from "../../contracts/digest.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { isRefusal } from "../conditions.ts";
+import { conditionOf, isRefusal } from "../conditions.ts";
 import { joined } from "../display/format.ts";
 import type { Target } from "../rollout/canaries.ts";
 import type { Entrant } from "../rollout/gate.ts";
 import type { Change } from "../rollout/rollout.ts";
 import type { IndexEntry } from "../rollout/rollout_index.ts";
+import { type Life, silentSinceMs } from "../rollout/survival_index.ts";
 import { cohortName } from "../rollout/waves.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
@@ -42,6 +43,7 @@ export function releaseChange(release: AgentRelease): Change {
     title: `version ${version}`,
     uid: resourceIdentity(metadata).uid,
     identity: rolloutIdentity(spec),
+    content: version,
     attempts: artifacts.map((artifact) => releaseIdentity({ version, revision, artifact })),
     settings: spec,
     summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
@@ -79,6 +81,7 @@ export function targetOf(release: AgentRelease | undefined, view: DeviceView | u
     ...facts,
     ...entrantOf(release, status),
     ...stageOf(status),
+    life: lifeOf(status),
     slot: slotOf(status, deferred !== undefined),
     isOnline: status.liveness === "Online",
     // The reason of a device that is up to date does not show its hold.
@@ -110,6 +113,21 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   return isDue && !isDeferring ? "wants" : undefined;
 }
 
+function lifeOf(status: DeviceStatus): Life | undefined {
+  const { agentVersion, desiredReason, restartingSince, sharedIdSince, upgrade } = status;
+  if (agentVersion === undefined || desiredReason === "Retired" || conditionOf({ status }, "OnHold")) return undefined;
+  // Two machines that take turns look like one that restarts.
+  if (sharedIdSince !== undefined || (upgrade !== undefined && !isTerminalPhase(upgrade.phase))) return undefined;
+  const wasUpgraded = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
+  return {
+    cohort: cohortName(status.arch, status.form),
+    content: agentVersion,
+    tookAtMs: wasUpgraded ? Date.parse(upgrade.updatedAt) : 0,
+    silentSinceMs: silentSinceMs(status),
+    restartingSinceMs: restartingSince === undefined ? undefined : Date.parse(restartingSince),
+  };
+}
+
 type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity" | "artifactSha256"> & {
   readonly receivedAtMs: number;
 };
@@ -126,6 +144,7 @@ export function indexEntry(
     rollout: status.desiredRelease,
     cohort: cohortName(status.arch, status.form),
     line: lineOf(status),
+    life: lifeOf(status),
     taken: status.goodBinaries?.includes(report?.artifactSha256 ?? "") ? undefined : identity,
     ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
   };

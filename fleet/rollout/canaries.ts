@@ -3,10 +3,12 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import type { Canary, HoldReason } from "../../contracts/rollout.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/task_run.ts";
+import type { Life } from "./survival_index.ts";
 
 /** How long a canary may defer its attempt before the rollout is held, in ms. A busy updater is usually free by then. */
 export const CANARY_DEFERRAL_MAX_MS = 600_000;
@@ -27,7 +29,8 @@ export interface Target {
   readonly isOnHold: boolean;
   readonly hasCanaryLabel: boolean;
   /** Identifies the process that has to survive the soak, and has been up at least since `sinceMs`. */
-  readonly process: { readonly id: number; readonly sinceMs: number } | undefined;
+  readonly process: { readonly id: number; readonly boot?: number | undefined; readonly sinceMs: number } | undefined;
+  readonly life?: Life | undefined;
   readonly heartbeatAtMs: number | undefined;
   /** Why it is putting off its attempt, such as a full disk. */
   readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
@@ -75,7 +78,8 @@ export function judgeCanary(canary: Canary, target: Target, soakMs: number): Can
   }
   if (!target.isOnline) return held("CanarySilent", "has stopped sending heartbeats");
   if (stage === "done" && process !== undefined) {
-    const { soak = { process: process.id, since: new Date(process.sinceMs).toISOString() } } = canary;
+    const { boot, id, sinceMs } = process;
+    const { soak = defined({ process: id, since: new Date(sinceMs).toISOString(), boot }) } = canary;
     // Time alone proves nothing: the process must have been heard from after the soak.
     const hasPassed = soakMs === 0 || heartbeatAtMs >= Date.parse(soak.since) + soakMs;
     return { canary: { ...canary, soak }, state: hasPassed ? "passed" : "waiting" };

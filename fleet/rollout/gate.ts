@@ -10,7 +10,7 @@ import { placesOf } from "./waves.ts";
 /** Why a rollout keeps a device from getting its attempt. */
 export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
 
-/** Whether a device may get an attempt. `undecided` lasts only until the rollout's next step. */
+/** Whether a device may get an attempt. `undecided` lasts until the rollout's next step, or for a heartbeat or two. */
 export type Gate = "open" | "undecided" | ClosedGate;
 
 /** What a device's gate depends on, besides the record. */
@@ -37,6 +37,7 @@ export function gateOf(
   { cohort, hasRunBefore }: Entrant,
 ): Gate {
   if (record === undefined || !isDecided(record)) return "undecided";
+  if (record.doubtedAt !== undefined && record.hold === undefined) return "undecided";
   const { inFlight, places } = listedIn(record);
   if (hasRunBefore) {
     if (stopsAll(record)) return "ReleaseHeld";

@@ -22,6 +22,8 @@ import { partialList } from "../display/format.ts";
 import { BRAKE_FAILURES_MIN, brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
 import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
 import { type Gate, gateOf, isDecided, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
+import { isDyingHold, judgeSurvival } from "./survival.ts";
+import type { Peers } from "./survival_index.ts";
 import {
   advanceWaves,
   excuseUnlucky,
@@ -53,6 +55,8 @@ export interface Change {
   readonly uid: string;
   /** A digest of the content. Another one starts another rollout. */
   readonly identity: string;
+  /** What the devices that have it run. Unlike the identity, it stays the same through a retry. */
+  readonly content: string;
   /** The identities under which devices report their attempts at it. */
   readonly attempts: readonly string[];
   readonly settings: RolloutSettings;
@@ -120,6 +124,8 @@ export interface RolloutFacts extends Pick<WaveFacts, "inLine"> {
   /** Online targets that are under way, and those that want a slot, longest waiting first. Both may be out of date. */
   readonly underWay: Iterable<string>;
   readonly queued: Iterable<string>;
+  /** How the targets fare on what they run. Without it, nobody is found to be dying or to have recovered. */
+  readonly peers?: readonly Peers[];
 }
 
 /** One step of a rollout. */
@@ -128,6 +134,7 @@ export function nextRollout(record: RolloutRecord, facts: RolloutFacts): Rollout
   const attempted = [...record.attempted.filter((known) => !attempts.includes(known)), ...attempts];
   let next: RolloutRecord = { ...record, attempted: attempted.slice(-ROLLOUT_IDENTITIES_MAX) };
   if (next.hold !== undefined && next.hold.id === settings.acknowledgedHold) next = proceed(next, facts);
+  if (next.rule !== "Unguarded") next = followSurvival(next, facts);
   if (next.rule === "Undecided") next = decideRule(next, facts);
   if (next.rule === "CanariesFirst" && next.openedAt === undefined && !stopsAll(next)) {
     next = followCanaries(next, facts);
@@ -137,10 +144,22 @@ export function nextRollout(record: RolloutRecord, facts: RolloutFacts): Rollout
   return { ...next, inFlight: assignSlots(next, facts) };
 }
 
+/** The record with the soaks of these devices begun anew, as after a reboot that says nothing about the change. */
+export function withoutSoaks(record: RolloutRecord, deviceIds: ReadonlySet<string>): RolloutRecord {
+  if (deviceIds.size === 0) return record;
+  const members = record.members.map((canary) => deviceIds.has(canary.id) ? { id: canary.id } : canary);
+  const cohorts = record.cohorts?.map((cohort) => ({
+    ...cohort,
+    soaks: cohort.soaks.filter(({ id }) => !deviceIds.has(id)),
+  }));
+  return defined({ ...record, members, cohorts });
+}
+
 /** Accepts the problem that the hold names, and no other: the remaining canaries and waves must still pass. */
 function proceed(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   const cohorts = record.cohorts && excuseUnlucky(record.cohorts, waveFacts(record, facts));
-  const next = defined({ ...unheld(record), cohorts, proceededAt: new Date(facts.nowMs).toISOString() });
+  const proceededAt = new Date(facts.nowMs).toISOString();
+  const next = defined({ ...unheld(record), cohorts, dying: undefined, proceededAt });
   if (record.hold?.reason === "NoCanaryOnline") return opened({ ...next, rule: "AllAtOnce" }, facts);
   const remaining = verdicts(record, facts).filter(({ state }) => state !== record.hold?.reason);
   return { ...next, members: remaining.map(({ canary }) => canary) };
@@ -190,6 +209,17 @@ function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutReco
   const cohorts = followWaves(next.cohorts ?? [], { ...waveFacts(next, facts), cohorts: proved })
     .map((cohort) => proved.includes(cohort.name) ? { ...cohort, hasSoaked: true } : cohort);
   return opened({ ...next, cohorts }, facts);
+}
+
+function followSurvival(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
+  const { change: { content, title }, defaultSoakMs: spreadMs, nowMs, peers } = facts;
+  const lifeOf = (id: string) => facts.target(id)?.life;
+  const survival = peers && judgeSurvival(record, { content, title, nowMs, peers, lifeOf, spreadMs });
+  if (survival === undefined) return record;
+  const { doubtedAt, dying, hold } = survival;
+  const next = defined({ ...record, doubtedAt, dying });
+  if (hold !== undefined) return held(next, facts, hold.reason, hold.message, hold.device);
+  return isDyingHold(record.hold) ? unheld(next) : next;
 }
 
 function judgeBrake(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {

@@ -4,6 +4,7 @@
  * @module
  */
 import type { Results } from "./brake.ts";
+import { type Life, SurvivalIndex } from "./survival_index.ts";
 
 /** A target of one rollout. */
 export interface IndexEntry {
@@ -18,6 +19,7 @@ export interface IndexEntry {
   readonly taken: string | undefined;
   /** Its latest attempt, if that has ended. */
   readonly ended: { readonly identity: string; readonly isToBlame: boolean; readonly atMs: number } | undefined;
+  readonly life?: Life | undefined;
 }
 
 /**
@@ -25,16 +27,18 @@ export interface IndexEntry {
  * order, so one that has seen a device finish has also counted every earlier failure.
  */
 export class RolloutIndex {
+  readonly survival = new SurvivalIndex();
   /** Named lists of devices, each with the time of its report. */
   readonly #lists = new Map<string, Map<string, number>>();
   /** Every cohort that has been seen. There are only a few. */
   readonly #cohorts = new Set<string>();
 
   /** Adds a device, or removes it with the entry that added it. */
-  set(id: string, { cohort, ended, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
+  set(id: string, { cohort, ended, life, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
     const list = (name: string) => this.#list(name, id, isPresent ? ended?.atMs ?? 0 : null);
     const own = `${rollout} ${cohort}`;
     this.#cohorts.add(cohort);
+    if (life !== undefined) this.survival.set(rollout, id, life, isPresent);
     if (line !== undefined) list(`${line === "ready" || line === "offline" ? own : rollout} ${line}`);
     if (taken !== undefined) list(`${own} taken ${taken}`);
     if (taken !== undefined) list(`/taken ${taken}`);

@@ -356,6 +356,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       blocked: info.blocked,
       hold: info.hold,
       process: bootNumber(info.bootId + info.startedAt) >>> 2,
+      boot: bootNumber(info.bootId) >>> 2,
       receivedAtMs: entry.receivedAtMs,
     });
     return { value };

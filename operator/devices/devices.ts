@@ -125,7 +125,7 @@ export class Devices implements DeviceAccess {
       hasCanaryLabel: isCanary(device.metadata),
       process: id === undefined
         ? undefined
-        : { id, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
+        : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
       heartbeatAtMs: beat?.receivedAtMs,
       reportRevision: report?.revision,
     };
@@ -372,9 +372,8 @@ export class Devices implements DeviceAccess {
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
-    const { desiredReason, desiredRelease } = device.status ?? {};
-    const isInLine = desiredReason === "Queued" || desiredReason === "WaitingForWave";
-    if (isInLine && desiredRelease !== undefined) releases.enqueue(desiredRelease);
+    // Its rollout also follows what no count shows, such as a place in line or silence after an upgrade.
+    if (device.status?.desiredRelease !== undefined) releases.enqueue(device.status.desiredRelease);
     return change;
   }
 

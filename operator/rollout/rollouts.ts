@@ -23,8 +23,10 @@ import {
   isRolloutOf,
   nextRollout,
   type RolloutFacts,
+  withoutSoaks,
 } from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { isDyingHold } from "../../fleet/rollout/survival.ts";
 import { dependsOnTime } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
@@ -35,6 +37,7 @@ import { compareAndSet, documentBytes, tryDecode } from "../runtime/documents.ts
 import { wasObserved } from "../runtime/observe.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
+import { TaskReboots } from "./task_reboots.ts";
 
 /** How long one read of a resource is reused for the attempts of all devices, in ms. */
 export const RELEASE_REREAD_MS = 1_000;
@@ -95,10 +98,12 @@ export class Rollouts<R extends Resource> {
   /** The last completed step: the spec that it saw, and when the next one is due. */
   readonly #steps = new Map<string, { readonly generation: number; readonly nextMs: number }>();
   readonly #recent: RecentReads<BusEntry | null>;
+  readonly #reboots: TaskReboots;
 
   constructor(context: OperatorContext, kind: RolloutKind<R>) {
     const { bucket, clock, inform, malformed } = this.#context = context;
     this.#kind = kind;
+    this.#reboots = new TaskReboots(bucket);
     this.#recent = new RecentReads((name) => this.#get(name), RELEASE_REREAD_MS, clock);
     const onRevision = (key: string, revision: number | null) => {
       const { keyPrefix = "" } = kind;
@@ -149,7 +154,7 @@ export class Rollouts<R extends Resource> {
     // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
     const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
-    return isPolling || dependsOnTime(next.cohorts ?? []) ? pollMs : null;
+    return isPolling || dependsOnTime(next.cohorts ?? []) || next.doubtedAt !== undefined ? pollMs : null;
   }
 
   /** Deletes the record of a resource that is gone. */
@@ -167,10 +172,11 @@ export class Rollouts<R extends Resource> {
     const { fleet, time } = this.#context;
     const { name } = resource.metadata;
     const change = this.#kind.change(resource);
-    const record = currentRollout(change, stored, time.nowMs());
+    const current = currentRollout(change, stored, time.nowMs());
+    const record = withoutSoaks(current, await this.#reboots.among(current, (id) => this.#kind.target(name, id)));
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
       (record.hold !== undefined || this.#kind.hasTargets(resource));
-    const unindexed = record !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
+    const unindexed = current !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
     const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
       this.#facts(resource, fresh, unindexed, canaries);
     const guess = nextRollout(record, facts(new Map(), isDeciding ? fleet.canaries : undefined));
@@ -181,6 +187,7 @@ export class Rollouts<R extends Resource> {
     const fresh = await this.#readTargets(
       name,
       new Set([
+        ...[record, guess].flatMap(({ hold }) => isDyingHold(hold) ? hold?.device ?? [] : []),
         ...canaries ?? [],
         ...record.members.map(({ id }) => id),
         ...record.cohorts?.flatMap(({ soaks }) => soaks.map(({ id }) => id)) ?? [],
@@ -194,7 +201,8 @@ export class Rollouts<R extends Resource> {
       return !fresh.has(id) ||
         (typeof target === "object" && target.reportRevision !== this.#kind.target(name, id)?.reportRevision);
     });
-    return nextRollout(record, { ...facts(fresh, canaries), uncounted: new Set(uncounted) });
+    const known = { ...facts(fresh, canaries), uncounted: new Set(uncounted) };
+    return nextRollout(withoutSoaks(record, await this.#reboots.among(record, known.target)), known);
   }
 
   /** The index follows the devices' statuses, which do not show a new rollout yet. */
@@ -237,6 +245,7 @@ export class Rollouts<R extends Resource> {
       uncounted: new Set(),
       underWay: index.inLine(name, "underWay"),
       queued: index.inLine(name, "queued"),
+      peers: index.survival.peers(name),
       cohorts: [
         ...index.cohorts(name, attempts),
         ...[...due, ...unindexed.taken].flatMap((id) => target(id)?.cohort ?? []),
@@ -356,6 +365,6 @@ export class Rollouts<R extends Resource> {
 function stageOf(record: RolloutRecord): string {
   const { releaseUid, identity, rule, openedAt, hold, members, cohorts } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";
-  return [releaseUid, identity, rule, openedAt, hold !== undefined && members.length === 0, stopsAll(record), open]
-    .join();
+  const isStopped = [hold !== undefined && members.length === 0, stopsAll(record), record.doubtedAt !== undefined];
+  return [releaseUid, identity, rule, openedAt, isStopped, open].join();
 }
