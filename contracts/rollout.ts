@@ -69,7 +69,7 @@ const waveStatus = object({
   size: described("How many may have the change, earlier waves included. Absent once all may.", optional(integer(1))),
   started: described("How many have taken the change.", optional(integer(0))),
   soaking: described("How many run it, and have yet to pass the soak.", optional(integer(0))),
-  succeeded: described("How many have succeeded. The wave widens at four in five.", optional(integer(0))),
+  succeeded: described("How many have succeeded.", optional(integer(0))),
 });
 /** The wave that the devices of one architecture and build type are in. */
 export type WaveStatus = {

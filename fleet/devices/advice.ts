@@ -263,13 +263,9 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
     case "WaitingForWave":
     case "ReleaseHeld":
     case "Queued": {
-      const why = {
-        WaitingForCanaries: "waits for its canaries",
-        WaitingForWave: "is still in an earlier wave",
-        ReleaseHeld: "is held",
-        Queued: "has a maxInFlight",
-      };
-      return advise(code, `Release ${desiredRelease} ${why[code]}, so this device has not started its upgrade`, [
+      const awaited = { WaitingForCanaries: "its canaries", WaitingForWave: "an earlier wave", Queued: "a free slot" };
+      const why = code === "ReleaseHeld" ? "is held" : `waits for ${awaited[code]}`;
+      return advise(code, `Release ${desiredRelease} ${why}, so this device has not started its upgrade`, [
         `see its progress: ${shell`fleetctl release status ${desiredRelease}`}`,
       ]);
     }

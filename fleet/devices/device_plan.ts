@@ -17,13 +17,11 @@ import {
   type AttemptFacts,
   decideAttempt,
   type DesiredReason,
-  type DesiredRelease,
   holdBack,
   type IntentFacts,
-  releaseTarget,
-  selectRelease,
   type UpgradeFacts,
 } from "../releases/attempt.ts";
+import { type DesiredRelease, releaseTarget, selectRelease } from "../releases/desired_release.ts";
 import { entrantOf } from "../releases/rollout.ts";
 import type { Entrant, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../same_json.ts";
@@ -118,6 +116,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     upgrade,
     notRetried: failures.notRetried,
     past: [...previous?.earlierFailures ?? [], ...previous?.upgrade ? [previous.upgrade] : []],
+    goodBinaries: previous?.goodBinaries,
     quarantined,
     hasSharedId: sharedIdSince !== undefined,
     leftAlone: whyLeftAlone(holdable, nowMs),

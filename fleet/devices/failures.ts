@@ -19,7 +19,8 @@ import {
   HISTORY_ERROR_MAX_CHARS,
   NOT_RETRIED_MAX,
 } from "../../contracts/limits.ts";
-import { type DesiredRelease, DEVICE_INFO_SETTLE_MS, releaseTarget } from "../releases/attempt.ts";
+import { DEVICE_INFO_SETTLE_MS } from "../releases/attempt.ts";
+import { type DesiredRelease, releaseTarget } from "../releases/desired_release.ts";
 
 /** The failures recorded in a device's status. */
 export interface FailureMemory {

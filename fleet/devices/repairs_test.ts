@@ -2,7 +2,8 @@ import { assert, assertEquals } from "@std/assert";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { ARTIFACT, release } from "../../testing/samples/operator_samples.ts";
-import { DEVICE_INFO_SETTLE_MS, releaseTarget } from "../releases/attempt.ts";
+import { DEVICE_INFO_SETTLE_MS } from "../releases/attempt.ts";
+import { releaseTarget } from "../releases/desired_release.ts";
 import { type DevicePlan, type InfoReport, planDevice, type UpgradeStatusReport } from "./device_plan.ts";
 
 const START_MS = Date.parse("2026-11-30T08:00:00.000Z");

@@ -1,5 +1,5 @@
 /**
- * Which release a device should run, and whether it gets a new attempt. Pure, and shared by the operator and fleetctl's
+ * Whether a device gets a new attempt at its release. Pure, and shared by the operator and fleetctl's
  * preview. The checks are ordered; the first that applies gives the reason.
  *
  * What matters is where the device is *heading*, not what it runs. An intent for a superseded release is replaced even
@@ -10,89 +10,19 @@
  *
  * @module
  */
-import {
-  type AgentRelease,
-  type AgentReleaseSpec,
-  candidateIdentity,
-  matchArtifact,
-  type ReleaseArtifact,
-  releaseIdentity,
-} from "../../contracts/agent_release.ts";
+import type { AgentReleaseSpec, ReleaseArtifact } from "../../contracts/agent_release.ts";
 import { isTerminalPhase, type UpgradePhase } from "../../contracts/agent_upgrade.ts";
 import { CAPABILITY_HTTPS, CAPABILITY_OCI } from "../../contracts/device.ts";
-import { NOT_RETRIED_MAX, TIED_RELEASES_MAX } from "../../contracts/limits.ts";
-import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import { NOT_RETRIED_MAX } from "../../contracts/limits.ts";
 import type { UpgradeReason } from "../../contracts/upgrade_reasons.ts";
 import type { ClosedGate } from "../rollout/gate.ts";
+import { type DesiredRelease, releaseTarget } from "./desired_release.ts";
 
 /**
  * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
  * second, but on different streams.
  */
 export const DEVICE_INFO_SETTLE_MS = 60_000;
-
-/** The release that a device should run, or why there is none. */
-export type DesiredRelease =
-  | { readonly kind: "release"; readonly release: AgentRelease }
-  /** Names in order, at most {@link TIED_RELEASES_MAX} of them. */
-  | { readonly kind: "tie"; readonly names: readonly string[]; readonly priority: number }
-  /** The device's release exists but cannot be read. */
-  | { readonly kind: "unreadable"; readonly name: string }
-  | { readonly kind: "none"; readonly reason: "NoGroups" | "NoRelease" };
-
-/**
- * Selects the highest-priority release that places the device. A tie selects none. Paused releases compete too, so
- * pausing one never hands its devices to another.
- */
-export function selectRelease(
-  releases: Iterable<AgentRelease>,
-  subject: PlacementSubject,
-): Exclude<DesiredRelease, { kind: "unreadable" }> {
-  // Without a group no release can place the device, whatever it selects.
-  if (subject.groups.length === 0) return { kind: "none", reason: "NoGroups" };
-  let best: AgentRelease | undefined;
-  let tied: string[] = [];
-  for (const release of releases) {
-    const lead = best === undefined ? 1 : release.spec.priority - best.spec.priority;
-    if (lead < 0 || !place(release.spec, subject).placed) continue;
-    if (lead > 0) tied = [];
-    tied.push(release.metadata.name);
-    best = release;
-  }
-  if (best === undefined) return { kind: "none", reason: "NoRelease" };
-  if (tied.length === 1) return { kind: "release", release: best };
-  return { kind: "tie", names: tied.sort().slice(0, TIED_RELEASES_MAX), priority: best.spec.priority };
-}
-
-/** The artifact for a device, and the release's identity with that artifact. */
-export interface ReleaseTarget {
-  readonly artifact: ReleaseArtifact;
-  readonly identity: string;
-  /** Identity of the artifact's bytes under the release's version and revision, wherever they are fetched from. */
-  readonly candidate: string;
-}
-
-/** One digest per spec and artifact, not one per device: a spec never changes once it is read. */
-const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
-
-/** Undefined if the release has no artifact for this architecture and build type. */
-export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
-  const { version, revision, artifacts } = spec;
-  const artifact = matchArtifact(artifacts, arch, form);
-  if (artifact === undefined) return undefined;
-  let targets = KNOWN.get(spec);
-  if (targets === undefined) KNOWN.set(spec, targets = new Map());
-  let target = targets.get(artifact);
-  if (target === undefined) {
-    target = {
-      artifact,
-      identity: releaseIdentity({ version, revision, artifact }),
-      candidate: candidateIdentity({ version, revision, sha256: artifact.sha256 }),
-    };
-    targets.set(artifact, target);
-  }
-  return target;
-}
 
 /** The values of `desiredReason` in a device's status. */
 export const DESIRED_REASONS = [
@@ -184,9 +114,7 @@ export interface UpgradeFacts {
   readonly receivedAtMs: number;
 }
 
-type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & {
-  readonly rolledBack?: boolean;
-};
+type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & Partial<Pick<UpgradeFacts, "phase" | "rolledBack">>;
 
 /** The inputs of a decision. Times are the broker's. */
 export interface AttemptFacts {
@@ -199,6 +127,8 @@ export interface AttemptFacts {
   readonly notRetried: readonly string[];
   /** The attempts that the device's status remembers, newest last. Their reports may be gone. */
   readonly past?: readonly PastAttempt[];
+  /** Digests of the binaries that it has run well. */
+  readonly goodBinaries?: readonly string[] | undefined;
   readonly quarantined: boolean;
   readonly hasSharedId: boolean;
   readonly leftAlone?: "OnHold" | "Retired" | undefined;
@@ -319,6 +249,13 @@ function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
   return attempt?.rolledBack ?? SWITCH_FAILURES.has(attempt?.reason);
 }
 
+/** Whether the bytes have run well since they last failed. A success removes them from the earlier failures. */
+function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Target): boolean {
+  const isFailure = ({ phase = "failed", reason }: PastAttempt) => phase === "failed" && reason !== "Withdrawn";
+  return goodBinaries.includes(target.artifact?.sha256 ?? "") &&
+    !past.some((attempt) => isOfSameBytes(attempt, target) && isFailure(attempt));
+}
+
 function isCarried({ intent }: AttemptFacts, target: Target): boolean {
   return intent !== null && intent.attempt !== null && carries(intent.attempt, target);
 }
@@ -377,7 +314,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   if (hasFailed && (isLatest || (isKnown && isOfSameBytes(upgrade, target)))) {
     return noWrite(upgrade.rolledBack ? "RolledBack" : "Failed");
   }
-  if (isKnown) return noWrite(wasRolledBack(facts, target) ? "RolledBack" : "Failed");
+  if (isKnown && !hasRunSince(facts, target)) return noWrite(wasRolledBack(facts, target) ? "RolledBack" : "Failed");
   if (facts.notRetried.length >= NOT_RETRIED_MAX) return noWrite("TooManyFailures");
   if (info.updater === undefined) return noWrite("UpdaterUnavailable");
   const needed = artifact.url.startsWith("oci:") ? CAPABILITY_OCI : CAPABILITY_HTTPS;

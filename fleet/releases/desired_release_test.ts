@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { TIED_RELEASES_MAX } from "../../contracts/limits.ts";
-import { selectRelease } from "./attempt.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
+import { selectRelease } from "./desired_release.ts";
 
 const SUBJECT = { groups: ["edge"], labels: { "device-id": "d1", site: "north" } };
 

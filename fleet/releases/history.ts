@@ -3,12 +3,12 @@
  *
  * @module
  */
+import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { RolloutSnapshot } from "../rollout/history.ts";
 import { Tally } from "../rollout/tally.ts";
-import { type ReleaseTarget, releaseTarget } from "./attempt.ts";
+import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";
 import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";
-import type { AgentRelease } from "../../contracts/agent_release.ts";
 
 /** Counts these releases in one walk over the fleet. One without targets gets no snapshot. */
 export function releaseSnapshots(

@@ -12,6 +12,7 @@ import type { DeviceSpec } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { IN_FLIGHT_MAX, ROLLOUT_IDENTITIES_MAX } from "../../contracts/limits.ts";
 import {
+  type Canary,
   HOLD_REASONS,
   type HoldReason,
   ROLLOUT_SCHEMA,
@@ -36,6 +37,8 @@ import {
 
 /** How many slots and places fit in a record together, with the longest ids. */
 const LISTED_MAX = 6_500;
+/** For how long canaries that are labeled after a rollout has begun still go before its second wave, in ms. */
+const LATE_CANARIES_MS = 300_000;
 /** How many devices a message names. */
 const NAMED_MAX = 3;
 
@@ -108,7 +111,7 @@ export interface RolloutFacts extends Pick<WaveFacts, "inLine"> {
   readonly nowMs: number;
   readonly change: Change;
   readonly defaultSoakMs: number;
-  /** See {@link chooseCanaries}. Undefined if the rule is not to be decided now. */
+  /** See {@link chooseCanaries}. Undefined if canaries are not to be chosen now. */
   readonly candidates: ReadonlyMap<string, Target | undefined> | undefined;
   /** Whether the change goes back to content that has run well. Canaries that are all offline then hold nothing. */
   readonly isReturn: boolean;
@@ -136,6 +139,7 @@ export function nextRollout(record: RolloutRecord, facts: RolloutFacts): Rollout
   if (next.hold !== undefined && next.hold.id === settings.acknowledgedHold) next = proceed(next, facts);
   if (next.rule !== "Unguarded") next = followSurvival(next, facts);
   if (next.rule === "Undecided") next = decideRule(next, facts);
+  else if (takesLateCanaries(next, facts.nowMs)) next = withLateCanaries(next, facts);
   if (next.rule === "CanariesFirst" && next.openedAt === undefined && !stopsAll(next)) {
     next = followCanaries(next, facts);
   }
@@ -165,12 +169,34 @@ function proceed(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   return { ...next, members: remaining.map(({ canary }) => canary) };
 }
 
-function decideRule(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  if (facts.candidates === undefined || stopsAll(record)) return record;
-  // A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it.
-  const candidates = new Map([...facts.candidates].filter(([, target]) => !target?.hasRunBefore));
+/** A canary that has run the content well has nothing to prove, and the change that is being undone may have killed it. */
+function unproven(candidates: RolloutFacts["candidates"]): Map<string, Target | undefined> {
+  return new Map([...candidates ?? []].filter(([, target]) => !target?.hasRunBefore));
+}
+
+function canariesFirst({ openedAt: _openedAt, ...record }: RolloutRecord, members: Canary[]): RolloutRecord {
+  return { ...unheld(record), rule: "CanariesFirst", members, canaries: members.length };
+}
+
+/** One `kubectl apply` may deliver the change just before the labels of its canaries. */
+export function takesLateCanaries({ cohorts, hold, openedAt, rule }: RolloutRecord, nowMs: number): boolean {
+  if (rule !== "AllAtOnce" || hold !== undefined || !cohorts?.every(({ wave }) => wave === 1)) return false;
+  return nowMs - Date.parse(openedAt ?? "") < LATE_CANARIES_MS;
+}
+
+function withLateCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
+  // A person who has proceeded without canaries, or is going back, does not want to wait for them.
+  const members = record.proceededAt === undefined ? chooseCanaries(unproven(facts.candidates)) : [];
+  return members.length === 0 ? record : canariesFirst(record, members);
+}
+
+function decideRule(undecided: RolloutRecord, facts: RolloutFacts): RolloutRecord {
+  if (facts.candidates === undefined || stopsAll(undecided)) return undecided;
+  // Devices still report the failures of the content's earlier rollout, which it has outlived.
+  const record = facts.isReturn ? { proceededAt: undecided.startedAt, ...undecided } : undecided;
+  const candidates = unproven(facts.candidates);
   const members = chooseCanaries(candidates);
-  if (members.length > 0) return { ...unheld(record), rule: "CanariesFirst", members, canaries: members.length };
+  if (members.length > 0) return canariesFirst(record, members);
   if (candidates.size === 0 || facts.isReturn) return opened({ ...record, rule: "AllAtOnce" }, facts);
   const named = [...candidates.keys()].sort().slice(0, NAMED_MAX);
   return held(
@@ -204,7 +230,7 @@ function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutReco
     const others = more.length === 0 ? "" : ` (and ${more.length} more)`;
     return held(next, facts, reason, `canary ${first.canary.id}${others} ${first.problem}`, first.canary.id);
   }
-  if (canariesPassed < all.length) return unheld(next);
+  if (canariesPassed < all.length) return next.hold?.reason === "WaveFailed" ? next : unheld(next);
   const proved = all.flatMap(({ canary }) => facts.target(canary.id)?.cohort ?? []);
   const cohorts = followWaves(next.cohorts ?? [], { ...waveFacts(next, facts), cohorts: proved })
     .map((cohort) => proved.includes(cohort.name) ? { ...cohort, hasSoaked: true } : cohort);
@@ -260,7 +286,7 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
   if ((stopsAttempts(record) && !isOwnHold) || (record.dying ?? 0) >= BRAKE_FAILURES_MIN) {
     return { ...record, cohorts: followed };
   }
-  const failed = failedWave(followed, facts);
+  const failed = record.hold === undefined || isOwnHold ? failedWave(followed, facts) : undefined;
   if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
   const { cohorts, number, places, unlucky } = failed;
   const message = `${unlucky.length} of ${places} devices in wave ${number} of ${cohorts.join(" and ")} ` +

@@ -13,8 +13,10 @@ import { judgeCanary, type Target } from "./canaries.ts";
 
 /** How many times as large as the wave before it a wave is. */
 const GROWTH = 10;
-/** A wave widens without one in this many of its devices. Some are always broken, slow or cut off. */
-const UNLUCKY_ONE_IN = 5;
+/** A wave widens without waiting for one in this many of its devices. Some are always slow. */
+const SLOW_ONE_IN = 5;
+/** It widens although one in this many has been unlucky. If the change is to blame, the brake acts sooner. */
+const UNLUCKY_ONE_IN = 3;
 
 /** Devices that have taken the change, that wait and could start now, or that wait and are offline. */
 export type WaveLine = "taken" | "ready" | "offline";
@@ -129,15 +131,20 @@ function roomIn(cohort: Cohort, all: readonly Cohort[]): number {
 }
 
 /** Whether the cohort's wave can do without this many of its devices. */
-function canSpare(cohort: Cohort, devices: number): boolean {
+function canSpare(cohort: Cohort, devices: number, oneIn: number): boolean {
   const places = placesOf(cohort).length;
-  return places > 0 && (devices - (cohort.excused ?? 0)) * UNLUCKY_ONE_IN <= places;
+  return places > 0 && (devices - (cohort.excused ?? 0)) * oneIn <= places;
+}
+
+function hasSucceeded(cohort: Cohort, facts: WaveFacts): boolean {
+  const unfinished = cohort.offered.length + cohort.started.length;
+  return canSpare(cohort, unfinished, unluckyOf(cohort, facts).length === unfinished ? UNLUCKY_ONE_IN : SLOW_ONE_IN);
 }
 
 /** Widens each full wave that has succeeded, and gives the free places to the devices that wait. */
 export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohort[] {
   const cohorts = before.map((cohort) => {
-    const isOver = roomIn(cohort, before) <= 0 && canSpare(cohort, cohort.offered.length + cohort.started.length);
+    const isOver = roomIn(cohort, before) <= 0 && hasSucceeded(cohort, facts);
     return isOver && isFirstWaveAlive(cohort, facts) ? widened(cohort) : cohort;
   });
   // Offline devices get only the places that nobody else wants.
@@ -151,7 +158,7 @@ export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohor
 function isFirstWaveAlive({ succeeded }: Cohort, { nowMs, overdueMs, target }: WaveFacts): boolean {
   const first = succeeded.slice(0, FIRST_WAVE_SIZE).map(target);
   const overdue = first.filter((device) => device?.isOnline && nowMs - (device.heartbeatAtMs ?? nowMs) > overdueMs);
-  return overdue.length * UNLUCKY_ONE_IN <= first.length;
+  return overdue.length * SLOW_ONE_IN <= first.length;
 }
 
 function widened(cohort: Cohort): Cohort {
@@ -205,7 +212,7 @@ export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): Failed
   for (const cohort of cohorts) {
     if (roomIn(cohort, cohorts) > 0) continue;
     const wave = sharing(cohort, cohorts).filter((member) => placesOf(member).length > 0);
-    if (wave.some((member) => canSpare(member, unluckyOf(member, facts).length))) continue;
+    if (wave.some((member) => canSpare(member, unluckyOf(member, facts).length, UNLUCKY_ONE_IN))) continue;
     if (waiting(cohort, "ready", facts).next().done) continue;
     return {
       cohorts: wave.map(({ name }) => name),

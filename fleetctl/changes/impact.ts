@@ -18,8 +18,8 @@ import {
   decideAttempt,
   type DesiredReason,
   type InfoFacts,
-  selectRelease,
 } from "../../fleet/releases/attempt.ts";
+import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { isAvailable, rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";

@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects } from "@std/assert";
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { SHARED_ID_ALTERNATIONS } from "../../fleet/devices/shared_id.ts";
-import { releaseTarget } from "../../fleet/releases/attempt.ts";
+import { releaseTarget } from "../../fleet/releases/desired_release.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
 import { currentRollout } from "../../fleet/rollout/rollout.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
@@ -87,7 +87,7 @@ class World {
     return device;
   }
 
-  /** Stores and caches a release whose rollout is open. */
+  /** Stores and caches a release whose rollout is open to all, without waves. */
   async release({ metadata: { name }, spec }: AgentRelease): Promise<void> {
     const input = { name, labels: {}, spec };
     const present = await this.store.get("AgentRelease", name);
@@ -97,7 +97,7 @@ class World {
     assert(written.ok);
     this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
     const rollout = currentRollout(releaseChange(written.resource), undefined, this.clock.nowMs());
-    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt });
+    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt, cohorts: undefined });
     await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
     await this.options.releases.rollouts.step(written.resource);
   }

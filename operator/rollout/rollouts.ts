@@ -17,14 +17,7 @@ import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
 import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
-import {
-  type Change,
-  currentRollout,
-  isRolloutOf,
-  nextRollout,
-  type RolloutFacts,
-  withoutSoaks,
-} from "../../fleet/rollout/rollout.ts";
+import { type Change, currentRollout, isRolloutOf, nextRollout, type RolloutFacts, withoutSoaks, takesLateCanaries } from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { isDyingHold } from "../../fleet/rollout/survival.ts";
 import { dependsOnTime } from "../../fleet/rollout/waves.ts";
@@ -45,6 +38,8 @@ export const RELEASE_REREAD_MS = 1_000;
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
+/** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
+const KUBECTL_SETTLE_MS = 2_000;
 /** How many devices the first step looks at, so that a small fleet starts without first being told to wait. */
 const FIRST_LOOK = 200;
 
@@ -154,7 +149,8 @@ export class Rollouts<R extends Resource> {
     // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
     const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
-    return isPolling || dependsOnTime(next.cohorts ?? []) || next.doubtedAt !== undefined ? pollMs : null;
+    const isSettling = next.rule === "Undecided" && this.#awaitsLabels(next);
+    return isPolling || isSettling || dependsOnTime(next.cohorts ?? []) || next.doubtedAt !== undefined ? pollMs : null;
   }
 
   /** Deletes the record of a resource that is gone. */
@@ -175,20 +171,21 @@ export class Rollouts<R extends Resource> {
     const current = currentRollout(change, stored, time.nowMs());
     const record = withoutSoaks(current, await this.#reboots.among(current, (id) => this.#kind.target(name, id)));
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
-      (record.hold !== undefined || this.#kind.hasTargets(resource));
+      (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record)));
+    const labeled = isDeciding || takesLateCanaries(record, time.nowMs()) ? fleet.canaries : undefined;
     const unindexed = current !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
     const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
       this.#facts(resource, fresh, unindexed, canaries);
-    const guess = nextRollout(record, facts(new Map(), isDeciding ? fleet.canaries : undefined));
+    const guess = nextRollout(record, facts(new Map(), labeled));
     if (sameJson(guess, stored)) return guess;
-    const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : undefined;
+    const canaries = isDeciding ? await this.#possibleCanaries(resource, record) : labeled;
     const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
     const { inFlight, places } = listedIn(guess);
     const fresh = await this.#readTargets(
       name,
       new Set([
         ...[record, guess].flatMap(({ hold }) => isDyingHold(hold) ? hold?.device ?? [] : []),
-        ...canaries ?? [],
+        ...isDeciding ? canaries ?? [] : guess.members.map(({ id }) => id),
         ...record.members.map(({ id }) => id),
         ...record.cohorts?.flatMap(({ soaks }) => soaks.map(({ id }) => id)) ?? [],
         ...record.inFlight.filter((id) => !inFlight.has(id)),
@@ -203,6 +200,12 @@ export class Rollouts<R extends Resource> {
     });
     const known = { ...facts(fresh, canaries), uncounted: new Set(uncounted) };
     return nextRollout(withoutSoaks(record, await this.#reboots.among(record, known.target)), known);
+  }
+
+  /** `kubectl apply` writes one resource after another, so the labels of the canaries may follow the change. */
+  #awaitsLabels({ startedAt }: RolloutRecord): boolean {
+    const { store, time } = this.#context;
+    return store.namespace !== undefined && time.nowMs() - Date.parse(startedAt) < KUBECTL_SETTLE_MS;
   }
 
   /** The index follows the devices' statuses, which do not show a new rollout yet. */
@@ -238,7 +241,7 @@ export class Rollouts<R extends Resource> {
       // Half an interval less, so that jitter does not add a heartbeat.
       defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * this.#kind.heartbeatIntervalMs(),
       candidates: candidates && new Map(candidates),
-      isReturn: !!candidates?.length && this.of(resource)?.hold === undefined && this.#kind.isReturn(resource),
+      isReturn: candidates !== undefined && unindexed !== NOBODY && this.#kind.isReturn(resource),
       target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
       results: (identities, sinceMs) => index.results(name, identities, sinceMs),

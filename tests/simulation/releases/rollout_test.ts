@@ -5,23 +5,7 @@ import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 import { sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT } from "../../../testing/samples/operator_samples.ts";
-import { type ModelDevice, NAME, SimulatedFleet } from "./simulated_fleet.ts";
-
-function test(title: string, body: (world: SimulatedFleet) => Promise<void>): void {
-  Deno.test(title, async () => {
-    await using world = new SimulatedFleet();
-    await body(world);
-  });
-}
-
-async function addMany(world: SimulatedFleet, count: number, changes: Partial<ModelDevice> = {}): Promise<void> {
-  for (let index = 0; index < count; index++) await world.add(`d${world.devices.length}`, changes);
-}
-
-async function edit({ store }: SimulatedFleet, name: string, labels: Record<string, string>, groups = ["edge"]) {
-  const version = (await store.get("Device", name))?.metadata.resourceVersion ?? "";
-  assert((await store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
-}
+import { fleetTest as test, NAME, type SimulatedFleet } from "./simulated_fleet.ts";
 
 async function start(world: SimulatedFleet, spec: Parameters<SimulatedFleet["apply"]>[0] = {}) {
   await world.apply(spec);
@@ -70,10 +54,10 @@ test("membership is frozen: labels change nothing, and a canary that leaves hold
   await world.add("d1");
   await start(world, { soakSeconds: 1_000 });
   await world.until("Waiting");
-  await edit(world, "d1", { canary: "true" });
-  await edit(world, "c1", {}, []);
+  await world.edit("d1", { canary: "true" });
+  await world.edit("c1", {}, []);
   assertEquals(await world.until("CanaryWithdrawn"), "canary c1 is no longer a target of this release");
-  await edit(world, "c1", {});
+  await world.edit("c1", {});
   await world.until("NotHeld");
   await world.run(10);
   assertEquals(world.reached, ["c1"]);
@@ -132,7 +116,7 @@ test("a canary that was labeled just before the release counts, although the wat
   await world.add("d2");
   await world.operator({ lagMs: (_, filter) => filter === "device.>" ? 5_000 : 0 });
   await world.run(20);
-  await edit(world, "d1", { canary: "true" });
+  await world.edit("d1", { canary: "true" });
   await world.apply();
   assertEquals([await world.until("CanaryFailed"), world.reached], ["canary d1 failed: bad", ["d1"]]);
 });
@@ -148,7 +132,7 @@ for (const way of ["a canary returns", "another device is labeled", "a person pr
       [],
     ]);
     if (way === "a canary returns") canary.isOnline = true;
-    else await (way === "a person proceeds" ? world.proceed() : edit(world, "d1", { canary: "true" }));
+    else await (way === "a person proceeds" ? world.proceed() : world.edit("d1", { canary: "true" }));
     await world.run(40);
     assertEquals(other.version, "1.1.0");
   });
@@ -187,7 +171,7 @@ test("proceeding excuses one problem: the other canaries must pass, and the next
 });
 
 test("the brake survives a pause, a new URL and a corrupt record, and applies again after a proceed", async (world) => {
-  await addMany(world, 8, { failure: "version" });
+  await world.addMany(8, { failure: "version" });
   await start(world, { maxInFlight: 1 });
   assertEquals(await world.until("BrakeApplied"), "3 of 3 finished upgrades failed because of version 1.1.0");
   await world.apply({ paused: true });
@@ -204,11 +188,14 @@ test("the brake survives a pause, a new URL and a corrupt record, and applies ag
 
 test("the brake withdraws the intents of offline devices, and lifts once failures are only a tenth", async (world) => {
   const away = await world.add("away", { isOnline: false });
-  await addMany(world, 3, { failure: "version" });
-  await addMany(world, 27, { upgradeS: 30 });
-  await start(world);
-  await world.run(1);
+  await world.addMany(10);
+  await start(world, { soakSeconds: 0 });
+  await world.run(10);
+  await world.addMany(3, { failure: "version", upgradeS: 5 });
+  await world.addMany(17, { upgradeS: 30 });
+  await world.run(3);
   const { intent } = away;
+  assert(intent !== undefined);
   await world.until("BrakeApplied");
   await world.run(5);
   assertEquals(away.intent, undefined);
@@ -231,8 +218,8 @@ test("a device that was reflashed gets a new attempt", async (world) => {
 test("other failures do not brake, and silent or deferring devices hold no slot", async (world) => {
   const full = await world.add("a-full", { defers: true });
   const away = await world.add("away", { isOnline: false });
-  await addMany(world, 4, { failure: "environment" });
-  await addMany(world, 4, { failure: "policy" });
+  await world.addMany(4, { failure: "environment" });
+  await world.addMany(4, { failure: "policy" });
   await start(world, { maxInFlight: 1 });
   await world.run(80);
   assertEquals([world.reached.length, away.intent, full.intent?.targetVersion], [8, undefined, "1.1.0"]);
@@ -240,7 +227,7 @@ test("other failures do not brake, and silent or deferring devices hold no slot"
 
 test("a release that an earlier operator began has no canaries and no brake, until its version changes", async (world) => {
   await world.add("c1", { failure: "version" });
-  await addMany(world, 4, { failure: "version" });
+  await world.addMany(4, { failure: "version" });
   await world.apply({ maxInFlight: 1 });
   const { resourceVersion } = (await world.release()).metadata;
   await world.store.replaceStatus(

@@ -33,8 +33,13 @@ export class ModelDevice {
   failure: FailureClass | undefined;
   /** It starts this version, which never gets ready, and rolls back. */
   rollsBack: string | undefined;
+  failureReason: string | undefined;
   upgradeS = 1;
   version = "1.0.0";
+  /** Only a newer agent reports it. */
+  binarySha256: string | undefined;
+  arch = "x86_64";
+  form = "script";
   startedAtMs = 0;
   readonly executed: AgentUpgradeAttempt[] = [];
   running: { readonly attempt: AgentUpgradeAttempt; leftS: number } | undefined;
@@ -47,7 +52,8 @@ export class ModelDevice {
     this.startedAtMs = this.world.clock.nowMs();
     this.#ageS = 0;
     const at = new Date(this.startedAtMs).toISOString();
-    const machine = { arch: "x86_64", form: "script", os: { name: "Debian", version: "12", kernel: "6" }, bootId: "b" };
+    const { arch, binarySha256, form } = this;
+    const machine = { arch, binarySha256, form, os: { name: "Debian", version: "12", kernel: "6" }, bootId: "b" };
     const state = {
       updater: { version: "1.0.0", capabilities: ["https"] },
       step: "ready",
@@ -83,7 +89,7 @@ export class ModelDevice {
   #finish(attempt: AgentUpgradeAttempt): void {
     this.running = undefined;
     if (this.failure !== undefined) {
-      return this.#report(attempt, "failed", { failureClass: this.failure, error: "bad" });
+      return this.#report(attempt, "failed", { failureClass: this.failure, reason: this.failureReason, error: "bad" });
     }
     if (attempt.targetVersion === this.rollsBack) {
       const transitions = ["rolling-back", "failed"].map((phase) => ({
@@ -92,12 +98,13 @@ export class ModelDevice {
       }));
       return this.#report(attempt, "failed", {
         failureClass: "version",
-        reason: "NeverReady",
+        reason: this.failureReason ?? "NeverReady",
         error: "bad",
         transitions,
       });
     }
     this.version = attempt.targetVersion;
+    this.binarySha256 &&= attempt.artifact.sha256;
     this.restart();
     this.#report(attempt, "complete");
   }
@@ -143,6 +150,17 @@ export class SimulatedFleet implements AsyncDisposable {
     device.restart();
     device.tick();
     return device;
+  }
+
+  /** Adds devices that are no canaries. */
+  async addMany(count: number, changes: Partial<ModelDevice> = {}): Promise<ModelDevice[]> {
+    for (let index = 0; index < count; index++) await this.add(`d${this.devices.length}`, changes);
+    return this.devices.slice(-count);
+  }
+
+  async edit(name: string, labels: Record<string, string>, groups = ["edge"]): Promise<void> {
+    const version = (await this.store.get("Device", name))?.metadata.resourceVersion ?? "";
+    assert((await this.store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
   }
 
   async operator({ diesAt = Infinity, lagMs, latencyMs }: OperatorFaults = {}) {
@@ -239,4 +257,12 @@ export class SimulatedFleet implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.#stack.disposeAsync();
   }
+}
+
+/** Declares a test with a fleet of its own. */
+export function fleetTest(title: string, body: (world: SimulatedFleet) => Promise<void>): void {
+  Deno.test(title, async () => {
+    await using world = new SimulatedFleet();
+    await body(world);
+  });
 }

@@ -1,0 +1,79 @@
+/**
+ * Which release a device should run, and with which artifact.
+ *
+ * @module
+ */
+import {
+  type AgentRelease,
+  type AgentReleaseSpec,
+  candidateIdentity,
+  matchArtifact,
+  type ReleaseArtifact,
+  releaseIdentity,
+} from "../../contracts/agent_release.ts";
+import { TIED_RELEASES_MAX } from "../../contracts/limits.ts";
+import { place, type PlacementSubject } from "../../contracts/placement.ts";
+
+/** The release that a device should run, or why there is none. */
+export type DesiredRelease =
+  | { readonly kind: "release"; readonly release: AgentRelease }
+  /** Names in order, at most {@link TIED_RELEASES_MAX} of them. */
+  | { readonly kind: "tie"; readonly names: readonly string[]; readonly priority: number }
+  /** The device's release exists but cannot be read. */
+  | { readonly kind: "unreadable"; readonly name: string }
+  | { readonly kind: "none"; readonly reason: "NoGroups" | "NoRelease" };
+
+/**
+ * Selects the highest-priority release that places the device. A tie selects none. Paused releases compete too, so
+ * pausing one never hands its devices to another.
+ */
+export function selectRelease(
+  releases: Iterable<AgentRelease>,
+  subject: PlacementSubject,
+): Exclude<DesiredRelease, { kind: "unreadable" }> {
+  // Without a group no release can place the device, whatever it selects.
+  if (subject.groups.length === 0) return { kind: "none", reason: "NoGroups" };
+  let best: AgentRelease | undefined;
+  let tied: string[] = [];
+  for (const release of releases) {
+    const lead = best === undefined ? 1 : release.spec.priority - best.spec.priority;
+    if (lead < 0 || !place(release.spec, subject).placed) continue;
+    if (lead > 0) tied = [];
+    tied.push(release.metadata.name);
+    best = release;
+  }
+  if (best === undefined) return { kind: "none", reason: "NoRelease" };
+  if (tied.length === 1) return { kind: "release", release: best };
+  return { kind: "tie", names: tied.sort().slice(0, TIED_RELEASES_MAX), priority: best.spec.priority };
+}
+
+/** The artifact for a device, and the release's identity with that artifact. */
+export interface ReleaseTarget {
+  readonly artifact: ReleaseArtifact;
+  readonly identity: string;
+  /** Identity of the artifact's bytes under the release's version and revision, wherever they are fetched from. */
+  readonly candidate: string;
+}
+
+/** One digest per spec and artifact, not one per device: a spec never changes once it is read. */
+const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
+
+/** Undefined if the release has no artifact for this architecture and build type. */
+export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
+  const { version, revision, artifacts } = spec;
+  const artifact = matchArtifact(artifacts, arch, form);
+  if (artifact === undefined) return undefined;
+  let targets = KNOWN.get(spec);
+  if (targets === undefined) KNOWN.set(spec, targets = new Map());
+  let target = targets.get(artifact);
+  if (target === undefined) {
+    target = {
+      artifact,
+      identity: releaseIdentity({ version, revision, artifact }),
+      candidate: candidateIdentity({ version, revision, sha256: artifact.sha256 }),
+    };
+    targets.set(artifact, target);
+  }
+  return target;
+}
+
