@@ -85,6 +85,7 @@ export const deviceUpgrade: Decoder<DeviceUpgrade> = object({
   reason: described("Why it is in this phase.", optional(reason)),
   failureClass: described("What kind of failure it was.", optional(oneOf(FAILURE_CLASSES))),
   error: described("What went wrong.", optional(detail)),
+  rolledBack: described("Present if the device had switched to the binary, and went back.", optional(flag)),
   downloadedBytes: described("How many bytes it downloaded.", optional(integer(0))),
   startedAt: described("When it started.", instant),
   updatedAt: described("When it last changed.", instant),
@@ -102,6 +103,7 @@ export type DeviceUpgrade = {
   readonly error?: string;
   readonly startedAt: string;
   readonly updatedAt: string;
+  readonly rolledBack?: boolean;
   readonly downloadedBytes?: number;
 };
 
@@ -113,7 +115,7 @@ export const earlierFailure: Decoder<EarlierFailure> = object({
   reason: described("Why it failed.", optional(reason)),
   error: described("The start of the error message.", optional(detail)),
   updatedAt: described("When it failed.", instant),
-  rolledBack: described("Whether the device had switched to it, and went back.", optional(flag)),
+  rolledBack: described("Present if the device had switched to it, and went back.", optional(flag)),
   blocking: described("Whether this failure is why the desired release is Failed.", optional(flag)),
 });
 /** A failed attempt that is no longer the device's latest. */

@@ -214,8 +214,8 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
 
 /** Only what a device's status shows: the rest of the facts is for the decision. */
 function reportOf(upgrade: UpgradeStatusReport): UpgradeReport {
-  const { rolledBack: _rolledBack, rejectedRevision: _rejectedRevision, ...report } = upgrade;
-  return report;
+  const { rolledBack, rejectedRevision: _rejectedRevision, ...report } = upgrade;
+  return rolledBack ? { ...report, rolledBack } : report;
 }
 
 /** Problems that no other field shows. Each condition is present only while it applies. */

@@ -111,12 +111,9 @@ export function withEarlierFailures(
 ): DeviceStatus {
   const failures: EarlierFailure[] = [...previous?.earlierFailures ?? []];
   if (previous?.upgrade?.phase === "failed" || previous?.upgrade?.phase === "rollback-failed") {
-    const { artifactSha256, reason, releaseName, targetVersion, updatedAt } = previous.upgrade;
+    const { artifactSha256, reason, releaseName, rolledBack, targetVersion, updatedAt } = previous.upgrade;
     const error = previous.upgrade.error && bounded(previous.upgrade.error, HISTORY_ERROR_MAX_CHARS);
     if (targetVersion !== undefined && artifactSha256 !== undefined && reason !== "Withdrawn") {
-      const rolledBack = (previous.desiredReason === "RolledBack" && !previous.earlierFailures?.some(({ blocking }) =>
-        blocking
-      )) || undefined;
       failures.push(defined({ targetVersion, artifactSha256, releaseName, reason, error, updatedAt, rolledBack }));
     }
   }

@@ -114,7 +114,9 @@ export interface UpgradeFacts {
   readonly receivedAtMs: number;
 }
 
-type PastAttempt = Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason"> & Partial<Pick<UpgradeFacts, "phase" | "rolledBack">>;
+type PastAttempt =
+  & Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason">
+  & Partial<Pick<UpgradeFacts, "phase" | "rolledBack">>;
 
 /** The inputs of a decision. Times are the broker's. */
 export interface AttemptFacts {

@@ -76,4 +76,3 @@ export function releaseTarget({ spec }: AgentRelease, arch: string, form: string
   }
   return target;
 }
-

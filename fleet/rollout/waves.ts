@@ -16,7 +16,7 @@ const GROWTH = 10;
 /** A wave widens without waiting for one in this many of its devices. Some are always slow. */
 const SLOW_ONE_IN = 5;
 /** It widens although one in this many has been unlucky. If the change is to blame, the brake acts sooner. */
-const UNLUCKY_ONE_IN = 3;
+const UNLUCKY_ONE_IN = 2;
 
 /** Devices that have taken the change, that wait and could start now, or that wait and are offline. */
 export type WaveLine = "taken" | "ready" | "offline";

@@ -96,8 +96,12 @@ class World {
       : await this.store.replace("AgentRelease", input, present.metadata.resourceVersion);
     assert(written.ok);
     this.operator.storeEvent("AgentRelease", { kind: "put", resource: written.resource });
-    const rollout = currentRollout(releaseChange(written.resource), undefined, this.clock.nowMs());
-    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt, cohorts: undefined });
+    const { cohorts: _cohorts, ...rollout } = currentRollout(
+      releaseChange(written.resource),
+      undefined,
+      this.clock.nowMs(),
+    );
+    const value = documentBytes({ ...rollout, rule: "AllAtOnce", openedAt: rollout.startedAt });
     await (await this.bus.bucket(BUCKETS.releaseRollout)).put(name, value);
     await this.options.releases.rollouts.step(written.resource);
   }

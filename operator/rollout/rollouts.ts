@@ -17,7 +17,15 @@ import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
 import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
-import { type Change, currentRollout, isRolloutOf, nextRollout, type RolloutFacts, withoutSoaks, takesLateCanaries } from "../../fleet/rollout/rollout.ts";
+import {
+  type Change,
+  currentRollout,
+  isRolloutOf,
+  nextRollout,
+  type RolloutFacts,
+  takesLateCanaries,
+  withoutSoaks,
+} from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { isDyingHold } from "../../fleet/rollout/survival.ts";
 import { dependsOnTime } from "../../fleet/rollout/waves.ts";

@@ -21,6 +21,12 @@ const ADDED_EXPORTS: readonly string[] = [
   "DeploymentChangeRecord",
   "deploymentChangeRecord",
   "deploymentRolloutRecord",
+  "Cohort",
+  "COHORTS_MAX",
+  "FIRST_WAVE_SIZE",
+  "GOOD_BINARIES_MAX",
+  "WAVE_SIZE_MAX",
+  "WaveStatus",
 ];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {

@@ -472,7 +472,7 @@ spec:
                             minimum: 0
                             maximum: 9007199254740991
                           succeeded:
-                            description: How many have succeeded. The wave widens at four in five.
+                            description: How many have succeeded.
                             type: integer
                             format: int64
                             minimum: 0

@@ -363,6 +363,9 @@ spec:
                       description: What went wrong. Text, up to 1024 characters.
                       type: string
                       maxLength: 1024
+                    rolledBack:
+                      description: Present if the device had switched to the binary, and went back.
+                      type: boolean
                     downloadedBytes:
                       description: How many bytes it downloaded.
                       type: integer
@@ -478,7 +481,7 @@ spec:
                         pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                         format: date-time
                       rolledBack:
-                        description: Whether the device had switched to it, and went back.
+                        description: Present if the device had switched to it, and went back.
                         type: boolean
                       blocking:
                         description: Whether this failure is why the desired release is Failed.

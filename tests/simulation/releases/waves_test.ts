@@ -137,7 +137,10 @@ test("successes on one architecture do not hide the failures on another", async 
   await world.addMany(32);
   await world.addMany(3, { arch: "aarch64", failure: "version", upgradeS: 10 });
   await start(world, { ...BOTH, soakSeconds: 0 });
-  assertEquals(await world.until("BrakeApplied"), "3 of 3 finished upgrades on aarch64 script failed because of version 1.1.0");
+  assertEquals(
+    await world.until("BrakeApplied"),
+    "3 of 3 finished upgrades on aarch64 script failed because of version 1.1.0",
+  );
 });
 
 test("devices go back at once to a binary that they ran well, although the canary is dead", async (world) => {
