@@ -13,6 +13,11 @@ import { errorText, FleetError } from "../contracts/errors.ts";
 import { RESOURCE_KINDS, type ResourceKind } from "../contracts/resource.ts";
 import type { FleetAccess } from "../fleet/fleet_access.ts";
 import type { Logger } from "../lib/log.ts";
+import icon from "./browser/icon.svg" with { type: "text" };
+import script from "./browser/live.js" with { type: "text" };
+import pageStyle from "./browser/page.css" with { type: "text" };
+import partStyle from "./browser/parts.css" with { type: "text" };
+import chartStyle from "./browser/charts.css" with { type: "text" };
 import { type Action, actionPath, ACTIONS, APPLY, type RunCommand, START_RUN } from "./model/actions.ts";
 import { LiveFleet } from "./model/live_fleet.ts";
 import { Visit } from "./model/visit.ts";
@@ -58,12 +63,6 @@ const ownFormsOnly: MiddlewareHandler = async (c, next) => {
 
 /** Maximum size of a submitted form, in bytes. Larger manifests belong in files. */
 export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;
-
-import icon from "./browser/icon.svg" with { type: "text" };
-import script from "./browser/live.js" with { type: "text" };
-import pageStyle from "./browser/page.css" with { type: "text" };
-import partStyle from "./browser/parts.css" with { type: "text" };
-import chartStyle from "./browser/charts.css" with { type: "text" };
 
 interface DashboardOptions {
   readonly host: string;

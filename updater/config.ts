@@ -1,5 +1,5 @@
 /**
- * `updater.json`, the updater's configuration.
+ * `updater.json`, the updater's configuration, and the ids of the user and group that it names.
  *
  * @module
  */

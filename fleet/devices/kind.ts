@@ -1,6 +1,6 @@
 /**
  * The `Device` kind. Devices report far more than their resource holds, so the description continues in
- * `device_sections.ts` and `device_advice.ts`.
+ * `sections.ts` and `advice.ts`.
  *
  * @module
  */

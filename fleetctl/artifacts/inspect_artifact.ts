@@ -1,5 +1,6 @@
 /**
- * Checks an artifact by downloading all of it with the fetcher that devices use.
+ * Checks an artifact by downloading all of it with the fetcher that devices use, and tells from its first bytes
+ * what kind of agent it is.
  *
  * @module
  */

@@ -6,6 +6,7 @@ import type { UpdaterResponse, UpdaterState } from "../../../contracts/updater_p
 import type { Clock } from "../../../lib/deadline.ts";
 import { createLogger } from "../../../lib/log.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
+import { canRun } from "../../../testing/run_program.ts";
 import { SAMPLE_RECORDS, sampleAttempt } from "../../../testing/samples/upgrade_samples.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { updaterStateOf } from "../../../updater/agent_upgrade/upgrade_service.ts";
@@ -378,7 +379,6 @@ while True:
     data += part
 print(json.loads(data)["state"]["updaterVersion"])
 `;
-import { canRun } from "../../../testing/run_program.ts";
 
 const hasPython = canRun("python3", ["-c", ""]);
 

@@ -1,5 +1,6 @@
 /**
- * What a Raspberry Pi needs to boot its present kernel, and what a copy of those files cannot protect. Pure.
+ * What a Raspberry Pi needs to boot its present kernel, and what a copy of those files cannot protect. Also reads
+ * `config.txt`, and words the lines that make it boot the copy. Pure.
  *
  * @module
  */
