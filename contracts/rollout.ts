@@ -61,6 +61,7 @@ const shared = {
   canariesPassed: described("Canaries that have run the version for the whole soak.", integer(0)),
   hold: described("Why no new upgrade starts, if the release is held.", optional(rolloutHold)),
   dying: described("Devices that fell silent or keep restarting since they took the change.", optional(integer(0))),
+  soaking: described("Devices of a first wave that have yet to pass the soak.", optional(integer(0))),
 };
 
 const waveStatus = object({
@@ -84,7 +85,6 @@ export type WaveStatus = {
 /** Decodes `status.rollout` of a release. Its size does not depend on the fleet's. */
 export const rolloutStatus: Decoder<RolloutStatus> = object({
   ...shared,
-  soaking: described("Devices of a first wave that have yet to pass the soak.", optional(integer(0))),
   waves: described("Absent if an operator without waves opened the rollout.", optional(list(waveStatus, COHORTS_MAX))),
 });
 /** The summary of a rollout in a release's status. */
@@ -166,6 +166,7 @@ export type RolloutRecord = {
   readonly canariesPassed: number;
   readonly hold?: RolloutHold;
   readonly dying?: number;
+  readonly soaking?: number;
   readonly releaseUid: string;
   /** The canaries that must pass. Empty once the rollout is open. */
   readonly members: Canary[];

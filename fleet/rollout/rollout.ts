@@ -28,9 +28,12 @@ import type { Peers } from "./survival_index.ts";
 import {
   advanceWaves,
   excuseUnlucky,
+  failedSoak,
   failedWave,
   followWaves,
+  isAwaited,
   resumedCohort,
+  stillSoaking,
   type WaveFacts,
   waveStatus,
 } from "./waves.ts";
@@ -96,14 +99,13 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
   }
   if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
   // The record was lost. The status remembers the waves and the brake, but canaries must be chosen again.
-  const { soaking: _soaking, waves, ...remembered } = summary;
+  const { waves, ...remembered } = summary;
   return defined({ ...fresh, ...remembered, cohorts: waves?.map(resumedCohort) });
 }
 
 export function rolloutSummary(record: RolloutRecord): RolloutStatus {
-  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, cohorts } = record;
+  const { identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, soaking, cohorts } = record;
   const waves = cohorts?.map(waveStatus);
-  const soaking = waves?.reduce((sum, wave) => sum + (wave.soaking ?? 0), 0) || undefined;
   return defined({ identity, rule, startedAt, openedAt, canaries, canariesPassed, hold, dying, soaking, waves });
 }
 
@@ -145,7 +147,8 @@ export function nextRollout(record: RolloutRecord, facts: RolloutFacts): Rollout
   }
   if (next.rule !== "Unguarded" && isDecided(next)) next = judgeBrake(next, facts);
   if (next.rule !== "Undecided") next = judgeWaves(next, facts);
-  return { ...next, inFlight: assignSlots(next, facts) };
+  const soaking = stillSoaking(next.cohorts ?? [], waveFacts(next, facts)) || undefined;
+  return defined({ ...next, soaking, inFlight: assignSlots(next, facts) });
 }
 
 /** The record with the soaks of these devices begun anew, as after a reboot that says nothing about the change. */
@@ -286,7 +289,10 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
   if ((stopsAttempts(record) && !isOwnHold) || (record.dying ?? 0) >= BRAKE_FAILURES_MIN) {
     return { ...record, cohorts: followed };
   }
-  const failed = record.hold === undefined || isOwnHold ? failedWave(followed, facts) : undefined;
+  const failed = record.hold === undefined || isOwnHold
+    ? failedWave(followed, facts) ??
+      (isOwnHold || !isAwaited(followed, facts) ? failedSoak(followed, facts) : undefined)
+    : undefined;
   if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
   const { cohorts, number, places, unlucky } = failed;
   const message = `${unlucky.length} of ${places} devices in wave ${number} of ${cohorts.join(" and ")} ` +

@@ -9,6 +9,7 @@
 import { defined } from "../../contracts/defined.ts";
 import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/limits.ts";
 import type { Canary, Cohort, WaveStatus } from "../../contracts/rollout.ts";
+import { BRAKE_FAILURES_MIN } from "./brake.ts";
 import { judgeCanary, type Target } from "./canaries.ts";
 
 /** How many times as large as the wave before it a wave is. */
@@ -222,6 +223,31 @@ export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): Failed
     };
   }
   return undefined;
+}
+
+export function isAwaited(cohorts: readonly Cohort[], facts: WaveFacts): boolean {
+  return cohorts.some((cohort) =>
+    (["ready", "offline"] as const).some((line) => !waiting(cohort, line, facts).next().done)
+  );
+}
+
+/** A first wave that nobody waits for must pass its soak all the same, or a small fleet would succeed with anything. */
+export function failedSoak(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
+  const first = cohorts.filter((cohort) => mustSoak(cohort) && placesOf(cohort).length > 0);
+  const hasRun = (target: Target | undefined) => target?.stage === "done" && !target.isOnHold;
+  const unlucky = first.flatMap((cohort) => unluckyOf(cohort, facts)).filter((id) => hasRun(facts.target(id)));
+  const fallen = first.reduce((left, { excused = 0 }) => left - excused, unlucky.length);
+  const isMost = cohorts.every(({ wave }) => wave === 1) && 2 * fallen > cohorts.flatMap(placesOf).length;
+  if (fallen < BRAKE_FAILURES_MIN && !isMost) return undefined;
+  return { cohorts: first.map(({ name }) => name), number: 1, places: first.flatMap(placesOf).length, unlucky };
+}
+
+/** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */
+export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
+  return cohorts.filter(mustSoak).flatMap((cohort) => [
+    ...cohort.offered.filter((id) => !isIdle(facts.target(id), facts)),
+    ...cohort.started.filter((id) => judge(cohort, id, facts).state === "busy"),
+  ]).length;
 }
 
 /** Whether time alone can change the waves: a soak ends, a device defers too long, or an overdue heartbeat comes. */

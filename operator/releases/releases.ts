@@ -7,10 +7,11 @@
 import type { AgentRelease, AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { bounded } from "../../contracts/formats.ts";
-import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
+import type { RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
 import {
   acceptedCondition,
   type ConditionInput,
+  conditionOf,
   nextConditions,
   offlineTargetsLeft,
   stalled,
@@ -19,6 +20,7 @@ import { releaseSnapshots } from "../../fleet/releases/history.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
 import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
+import { heldCondition, holdInForce, stalledByHold, unproven, unprovenState } from "../../fleet/rollout/conditions.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { waveText } from "../../fleet/rollout/waves.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -160,7 +162,7 @@ export class Releases {
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
     const isRecounted = status?.observedGeneration === generation && status.targets === targets;
-    if (isRecounted && hadEnded) return false;
+    if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
     // Just after a start, devices have not been looked at yet.
     if (!this.#devices().hasSeenAll) return true;
     return fleet.targetsOf(release).some(({ metadata, status: stored }) => {
@@ -261,7 +263,7 @@ function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
     progressing(facts),
     degraded(facts),
     conflict(facts),
-    held(facts),
+    heldCondition(holdOf(facts), "release"),
     ...obstacles(facts),
   ];
 }
@@ -279,6 +281,7 @@ function isOnlyOfflineLeft(facts: ReleaseStatusFacts): boolean {
   const { counts: { current, lost, pending, targets }, isPlacing, rollout, spec, ties } = facts;
   if (spec.waitForOffline !== false) return false;
   if (isPlacing || ties > 0 || rollout?.hold !== undefined || awaited(facts) > 0) return false;
+  if (unprovenState(rollout) !== undefined) return false;
   const hasOpened = rollout === undefined || rollout.openedAt !== undefined;
   return hasOpened && current > 0 && current < targets && current + pending + lost === targets;
 }
@@ -287,17 +290,14 @@ function isOnlyOfflineLeft(facts: ReleaseStatusFacts): boolean {
 function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
   const { counts: { failed, ineligible, quarantined, rolledBack, upgrading }, isPlacing, ties } = facts;
   if (isPlacing) return [];
-  const hold = held(facts);
-  // The other holds lift by themselves, and so does the brake if running upgrades succeed.
-  const isFinal = hold.reason === "CanaryFailed" || hold.reason === "CanaryRestarted" ||
-    ((hold.reason === "BrakeApplied" || (hold.reason === "WaveFailed" && failed + rolledBack + quarantined > 0)) &&
-      upgrading === 0);
-  if (isFinal) return [stalled("Held", `${hold.reason}: ${hold.message}`)];
+  const hold = holdOf(facts);
+  const final = stalledByHold(hold, { failed: failed + rolledBack + quarantined, underWay: upgrading });
+  if (final !== undefined) return [final];
   // A tool that replaces one release by another creates the new one first, so a tie is no failure.
   if (ties > 0) {
     return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflict(facts).message }];
   }
-  if (hold.status === "True" || awaited(facts) > 0) return [];
+  if (hold !== undefined || awaited(facts) > 0) return [];
   // A lost device may come back.
   if (failed + rolledBack + quarantined > 0) return [stalled("DevicesFailed", degraded(facts).message)];
   return ineligible > (facts.awaitingUpdater ?? 0) ? [stalled("DevicesIneligible", degraded(facts).message)] : [];
@@ -305,14 +305,15 @@ function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
 
 const PLACING = { reason: "Placing", message: "the operator is still applying this spec to its targets" } as const;
 
-function ready({ spec, counts, isPlacing }: ReleaseStatusFacts): ConditionInput {
+function ready({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
   if (isPlacing) return { type: "Ready", status: "False", ...PLACING };
   const done = counts.targets > 0 && counts.current === counts.targets;
   const reason = counts.targets === 0 ? "NoTargets" : done ? "AllCurrent" : "NotAllCurrent";
   const message = counts.targets === 0
     ? "the release decides for no device"
     : `${counts.current} of ${counts.targets} targets run ${spec.version}`;
-  return { type: "Ready", status: done ? "True" : "False", reason, message };
+  if (!done) return { type: "Ready", status: "False", reason, message };
+  return unproven(rollout) ?? { type: "Ready", status: "True", reason, message };
 }
 
 function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): ConditionInput {
@@ -324,15 +325,14 @@ function progressing({ spec, counts, isPlacing, rollout }: ReleaseStatusFacts): 
   if (spec.paused) return { type: "Progressing", status: "False", reason: "Paused", message };
   if (pending > 0 && rollout?.hold) return { type: "Progressing", status: "False", reason: "Held", message };
   if (pending > 0) return { type: "Progressing", status: "True", reason: "Waiting", message };
+  if (counts.current > 0 && unprovenState(rollout) === "Soaking") {
+    return { type: "Progressing", status: "True", reason: "Soaking", message };
+  }
   return { type: "Progressing", status: "False", reason: "NothingLeft", message };
 }
 
-function held({ counts, rollout }: ReleaseStatusFacts): ConditionInput {
-  // A release that is everywhere, or has been superseded, holds nothing back and should raise no alert.
-  if (rollout?.hold === undefined || counts.current === counts.targets) {
-    return { type: "Held", status: "False", reason: "NotHeld", message: "no canary or brake holds the release" };
-  }
-  return { type: "Held", status: "True", reason: rollout.hold.reason as HoldReason, message: rollout.hold.message };
+function holdOf({ counts, rollout }: ReleaseStatusFacts): RolloutHold | undefined {
+  return holdInForce(rollout, counts.current, counts.targets);
 }
 
 function degraded({ counts }: ReleaseStatusFacts): ConditionInput {

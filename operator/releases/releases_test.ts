@@ -32,7 +32,7 @@ Deno.test("the status reports a finished release", () => {
     "Progressing=False NothingLeft: 0 upgrading, 0 waiting",
     "Degraded=False NoFailures: no target has failed",
     "Conflict=False NoConflict: no release competes with it",
-    "Held=False NotHeld: no canary or brake holds the release",
+    "Held=False NotHeld: nothing holds the release",
   ]);
 });
 
