@@ -164,7 +164,7 @@ export type Heartbeat = {
     readonly binariesBytes?: number;
     /** Device clock minus server clock, in ms; absent until it could be measured. */
     readonly clockSkewMs?: number;
-    /** Agent starts since boot, including this one, if the service manager reports them. */
+    /** Agent starts since boot, including this one; absent if the agent cannot count them. */
     readonly restarts?: number;
     /** Earliest expiry among the credentials and certificates that the agent has seen. */
     readonly credentialsExpireAt?: string;

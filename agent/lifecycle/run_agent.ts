@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { aborted } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { withDeadline } from "../../lib/deadline.ts";
@@ -13,6 +13,7 @@ import type { DeviceFacts } from "../reporting/device_info.ts";
 import type { AgentPorts, Session } from "./session.ts";
 import { ReadinessReporter, StartupError, startupErrorOf } from "./readiness.ts";
 import { runStartup, takeLock } from "./run_startup.ts";
+import { countStart, type Starts } from "./starts.ts";
 import { feedWatchdog } from "./watchdog.ts";
 
 /** How long a drain waits for loops and connections to end, in ms. */
@@ -68,17 +69,21 @@ class Loops {
  * @throws {StartupError} if it does not become READY; the failure class determines the exit code
  */
 export async function runAgent(options: AgentOptions, signal: AbortSignal): Promise<void> {
-  const { config, ports } = options;
+  const { config, facts, ports } = options;
   const reporter = new ReadinessReporter(ports.notifier, ports.log);
   const loops = new Loops();
   let bus: Bus | undefined;
   await reporter.enter("lock", "taking the lock");
   const lock = await takeLock(ports, config.paths).catch((error) => failed(reporter, signal, error));
+  let starts: Starts | undefined;
+  let hasCrashed = false;
   try {
+    starts = await countStart(ports.fileSystem, `${config.paths.agentStateDirectory}/starts.json`, facts, ports.log);
     let visible: Session | undefined;
     const session = await runStartup({
       ...options,
       reporter,
+      starts,
       onBus: (connection) => bus = connection,
       onVisible: (started) => {
         visible = started;
@@ -88,11 +93,14 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
     }, signal).catch((error) => failed(reporter, signal, error, visible));
     await serve(options, session, reporter, loops, signal);
   } catch (error) {
+    // An outage says nothing about this binary.
+    hasCrashed = !signal.aborted && !(isFleetError(error) && error.failureClass === "environment");
     if (!signal.aborted) throw error;
     ports.log.info("stopped before it was ready", { step: reporter.state.step });
   } finally {
     loops.end();
     await closeAll(options, loops, bus);
+    if (!hasCrashed) await starts?.endInOrder();
     lock.release();
   }
 }

@@ -17,12 +17,14 @@ import type { DeviceFacts } from "../reporting/device_info.ts";
 import { type AgentPorts, Session } from "./session.ts";
 import { clockProblem, connectNats, openBuckets } from "./connect_nats.ts";
 import { type ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
+import type { Starts } from "./starts.ts";
 
 interface StartupOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
   readonly reporter: ReadinessReporter;
+  readonly starts: Starts;
   /** Hands over the connection, so that it is closed however startup ends. */
   readonly onBus: (bus: Bus) => void;
   /** Called once the device info is published, which makes the device visible. */
@@ -48,6 +50,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("device-info", "publishing device info");
   await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
+  // Without Podman the next agent would not become READY either, and its release would be blamed.
+  if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
   const state = await awaitUpdater(options, session, signal);
@@ -93,7 +97,7 @@ async function awaitPodman(
 }
 
 async function openSession(options: StartupOptions, window: RetryWindow, signal: AbortSignal): Promise<Session> {
-  const { config, facts, onBus, ports, reporter } = options;
+  const { config, facts, onBus, ports, reporter, starts } = options;
   const { clock, connect, fileSystem, log } = ports;
   const bus = await connectNats({ connect, window, reporter, clock }, signal);
   onBus(bus);
@@ -101,7 +105,7 @@ async function openSession(options: StartupOptions, window: RetryWindow, signal:
   await reporter.enter("buckets", "opening buckets");
   const buckets = await window.retry("buckets", () => openBuckets(bus), signal);
   const lastDrain = await readLastDrain(fileSystem, config.paths.lastDrain, log);
-  const session = new Session({ config, facts, ports, bus, buckets, reporter, lastDrain });
+  const session = new Session({ config, facts, ports, bus, buckets, reporter, lastDrain, starts: starts.sinceBoot });
   bus.onStatus((status) => session.onBusStatus(status));
   return session;
 }

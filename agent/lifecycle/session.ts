@@ -36,6 +36,9 @@ import type { ReadinessReporter } from "./readiness.ts";
 import type { TokenKeeper } from "./token_keeper.ts";
 import { LoopProgress } from "./watchdog.ts";
 
+/** How long a crashing agent waits for the updater to take an attempt, in ms. It normally does so at once. */
+const HANDOVER_MS = 10_000;
+
 /** The agent's connections to the outside: `main.ts` creates the real ones, tests pass fakes. */
 export interface AgentPorts {
   readonly clock: Clock;
@@ -66,6 +69,8 @@ interface SessionOptions {
   readonly buckets: AgentBuckets;
   readonly reporter: ReadinessReporter;
   readonly lastDrain: LastDrain | null;
+  /** Starts since boot by the agent's own count. */
+  readonly starts: number | undefined;
 }
 
 function givenUp(): FleetError {
@@ -95,6 +100,7 @@ export class Session {
   readonly #outage: OutageReporter;
   readonly #closed = Promise.withResolvers<never>();
   #binarySha256: string | undefined;
+  #isForwardingFirst = false;
 
   constructor(options: SessionOptions) {
     const { bus, buckets, config: { bounds, deviceId, paths, root }, facts, lastDrain, ports } = options;
@@ -126,7 +132,7 @@ export class Session {
     });
     this.workloads = this.#workloadLoop();
 
-    const isReady = () => options.reporter.state.step === "ready";
+    const isReady = () => this.#isForwardingFirst || options.reporter.state.step === "ready";
     const upgrading = { ...common, bounds, client, isReady, wake: () => this.upgrades.wake() };
     const space = new InstallSpace(ports.fileSystem, paths);
     this.updater = new UpdaterMonitor({ ...common, client, awayAfterMs: bounds.updaterAwayAfterMs });
@@ -155,6 +161,27 @@ export class Session {
       updater: this.updater.summary,
       hold: this.updater.hold,
     });
+  }
+
+  /**
+   * Hands a new agent upgrade to the updater while no loop runs that could crash first. Once the updater is busy with it,
+   * it needs no agent to finish.
+   */
+  async forwardIntentFirst(signal: AbortSignal): Promise<void> {
+    const { config: { bounds }, ports: { clock } } = this.#options;
+    const untilMs = clock.monotonicMs() + HANDOVER_MS;
+    this.#isForwardingFirst = true;
+    try {
+      while (clock.monotonicMs() < untilMs) {
+        const state = await this.updater.poll(signal);
+        if (state === null || state.busy) return;
+        await this.agentUpgrades.reconcile(state, signal);
+        if (!this.agentUpgrades.isActive) return;
+        await clock.sleep(bounds.updaterPollActiveMs, signal);
+      }
+    } finally {
+      this.#isForwardingFirst = false;
+    }
   }
 
   /** Hashes the running binary for the device info: a version number alone does not identify a build. */
@@ -220,7 +247,7 @@ export class Session {
   }
 
   #heartbeatLoop(): HeartbeatLoop {
-    const { bus, config, facts, ports } = this.#options;
+    const { bus, config, facts, ports, starts } = this.#options;
     const { bounds, deviceId, paths, root } = config;
     return new HeartbeatLoop({
       deviceId,
@@ -237,7 +264,7 @@ export class Session {
           root,
           paths,
           clockSkewMs: await this.#clockSkew.readMs(),
-          restarts: ports.restarts,
+          restarts: ports.restarts ?? starts,
           credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs),
           loginInClear: bus.loginInClear,
         });

@@ -78,8 +78,7 @@ async function checkVitals({ device, kind, paths }: LabFleet, vitals: Heartbeat[
     },
     binariesBytes: is(await numberFrom(`cat ${paths.binariesDirectory}/* | wc -c`)),
     clockSkewMs: near(0, 60_000),
-    // Only the updater's own supervisor passes it on; under systemd, the operator counts restarts.
-    restarts: is(undefined),
+    restarts: (starts) => assert(starts !== undefined && starts >= 1, `${starts} starts`),
     // A password does not expire.
     credentialsExpireAt: is(undefined),
     async rssBytes(bytes) {

@@ -1,0 +1,78 @@
+/**
+ * `starts.json`: how often the agent has started, and how many of its last runs crashed. A crash cannot write anything,
+ * so each start counts as one until the agent ends in order.
+ *
+ * The file is not synced: a crash loop would wear the disk, and losing it only restarts the count.
+ *
+ * @module
+ */
+import { canonicalJson } from "../../contracts/canonical_json.ts";
+import { decodeBytes, type Decoded, integer, object, text } from "../../contracts/codec.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { DeviceFacts } from "../reporting/device_info.ts";
+
+/** Maximum size of the file, in bytes. */
+const STARTS_MAX_BYTES = 1_024;
+/** Crashes in a row that make a crash loop: a single one may be a power cut. */
+const CRASH_LOOP_MIN = 2;
+
+const name = text({ what: "text", maxChars: 256 });
+const startsFile = object({
+  bootId: name,
+  /** Starts of any version in that boot. */
+  starts: integer(1),
+  version: name,
+  /** Runs of that version in a row that have not ended in order, across boots. */
+  crashes: integer(0),
+});
+type StartsFile = Decoded<typeof startsFile>;
+
+export interface Starts {
+  /** Starts since boot, including this one; undefined if the disk does not keep the count. */
+  readonly sinceBoot: number | undefined;
+  /** Also true if crashes cannot be counted: a full disk must not keep an undo away. */
+  readonly mayBeCrashing: boolean;
+  /** Records that this run was no crash. */
+  endInOrder(): Promise<void>;
+}
+
+/** Counts this start. No problem with the file keeps the agent from starting. */
+export async function countStart(
+  fs: FileSystem,
+  path: string,
+  { bootId, version }: Pick<DeviceFacts, "bootId" | "version">,
+  log: Logger,
+): Promise<Starts> {
+  const failed = (error: unknown) => {
+    if (!isFleetError(error)) throw error;
+    log.state("starts", "cannot count the agent's starts", { path, error: errorText(error) }, "warn");
+    return null;
+  };
+  const last = await read(fs, path).catch(failed);
+  const crashes = last?.version === version ? last.crashes : 0;
+  const now = { bootId, version, starts: (last?.bootId === bootId ? last.starts : 0) + 1, crashes: crashes + 1 };
+  const isKept = await write(fs, path, now).catch(failed) !== null;
+  if (crashes >= CRASH_LOOP_MIN) log.warn("the agent keeps crashing", { crashes });
+  return {
+    sinceBoot: isKept ? now.starts : undefined,
+    mayBeCrashing: crashes >= CRASH_LOOP_MIN || !isKept,
+    endInOrder: async () => void await write(fs, path, { ...now, crashes: 0 }).catch(failed),
+  };
+}
+
+async function read(fs: FileSystem, path: string): Promise<StartsFile | null> {
+  const bytes = await fs.readFile(path, STARTS_MAX_BYTES);
+  return bytes === null ? null : decodeBytes(startsFile, bytes, STARTS_MAX_BYTES);
+}
+
+async function write(fs: FileSystem, path: string, content: StartsFile): Promise<void> {
+  await fs.remove(path);
+  const file = await fs.create(path, 0o640);
+  try {
+    await file.write(new TextEncoder().encode(`${canonicalJson(content)}\n`));
+  } finally {
+    await file.close();
+  }
+}
