@@ -107,7 +107,8 @@ export async function releaseToAll(
   hosts: readonly LineServer[] = [],
 ): Promise<void> {
   const { metadata: { name }, spec } = RELEASE;
-  await store.create("AgentRelease", { name, labels: {}, spec });
+  // The waves are measured, but a soak would only add its own length.
+  await store.create("AgentRelease", { name, labels: {}, spec: { ...spec, soakSeconds: 0 } });
   await until("the release to be counted", async () => {
     // Throws if a host has ended.
     for (const { pid } of hosts) memoryOf(pid);

@@ -128,7 +128,7 @@ function lifeOf(status: DeviceStatus): Life | undefined {
   };
 }
 
-type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "releaseIdentity" | "artifactSha256"> & {
+type Report = Pick<AgentUpgradeStatus, "phase" | "failureClass" | "reason" | "releaseIdentity" | "artifactSha256"> & {
   readonly receivedAtMs: number;
 };
 
@@ -145,9 +145,18 @@ export function indexEntry(
     cohort: cohortName(status.arch, status.form),
     line: lineOf(status),
     life: lifeOf(status),
-    taken: status.goodBinaries?.includes(report?.artifactSha256 ?? "") ? undefined : identity,
+    taken: takenBy(status, report ?? status.upgrade),
     ended: identity !== undefined && phase && isTerminalPhase(phase) ? { identity, isToBlame, atMs } : undefined,
   };
+}
+
+/** The status still shows the attempt if a restore has lost its report. */
+function takenBy(
+  { goodBinaries }: DeviceStatus,
+  attempt: Omit<Report, "receivedAtMs"> | undefined,
+): string | undefined {
+  const { artifactSha256 = "", reason, releaseIdentity } = attempt ?? {};
+  return reason === "Withdrawn" || goodBinaries?.includes(artifactSha256) ? undefined : releaseIdentity;
 }
 
 const WAITING: ReadonlySet<string | undefined> = new Set(["WaitingForCanaries", "WaitingForWave", "ReleaseHeld"]);

@@ -158,7 +158,8 @@ export function advanceWaves(before: readonly Cohort[], facts: WaveFacts): Cohor
 /** Later waves do not soak, and silence takes minutes to show. So a wave waits while the first devices are overdue. */
 function isFirstWaveAlive({ succeeded }: Cohort, { nowMs, overdueMs, target }: WaveFacts): boolean {
   const first = succeeded.slice(0, FIRST_WAVE_SIZE).map(target);
-  const overdue = first.filter((device) => device?.isOnline && nowMs - (device.heartbeatAtMs ?? nowMs) > overdueMs);
+  const heardAtMs = ({ heartbeatAtMs = nowMs, process }: Target) => Math.max(heartbeatAtMs, process?.sinceMs ?? 0);
+  const overdue = first.filter((device) => device?.isOnline && nowMs - heardAtMs(device) > overdueMs);
   return overdue.length * SLOW_ONE_IN <= first.length;
 }
 
@@ -186,7 +187,7 @@ function admit(cohorts: Cohort[], name: string, line: "ready" | "offline", facts
 }
 
 function isIdle(target: Target | undefined, { deferralMs, nowMs }: WaveFacts): boolean {
-  if (target === undefined || !target.isOnline || target.isOnHold) return true;
+  if (target === undefined || !target.isOnline || target.isOnHold || target.stage === "waiting") return true;
   return target.deferral !== undefined && nowMs - target.deferral.sinceMs >= deferralMs;
 }
 

@@ -62,6 +62,18 @@ test("devices that are offline, on hold or deferring give up their places, and t
   assertEquals(await reached(world), 10);
 });
 
+test("a wave does not widen while the first devices have missed a heartbeat", async (world) => {
+  const first = [...await world.addMany(6), ...await world.addMany(4, { upgradeS: 12 })];
+  await world.addMany(2);
+  await start(world, { soakSeconds: 0 });
+  await world.run(9);
+  set(first.slice(0, 3), { isOnline: false });
+  await world.run(6);
+  assertEquals([first.every(({ version }) => version === "1.1.0"), world.reached.length], [true, 10]);
+  set(first, { isOnline: true });
+  await world.until("AllCurrent");
+});
+
 test("a canary counts toward the first wave, which then needs no soak", async (world) => {
   await world.add("c1");
   const others = await world.addMany(14, { upgradeS: 8 });

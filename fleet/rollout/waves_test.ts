@@ -1,0 +1,109 @@
+import { assert, assertEquals } from "@std/assert";
+import { DEVICE_ID_MAX_CHARS, IN_FLIGHT_MAX, ROLLOUT_MAX_BYTES } from "../../contracts/limits.ts";
+import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
+import { release } from "../../testing/samples/operator_samples.ts";
+import { releaseChange } from "../releases/rollout.ts";
+import type { Target } from "./canaries.ts";
+import { previewRollout } from "./preview.ts";
+import type { RolloutSettings } from "./rollout.ts";
+
+const DUE: Target = {
+  stage: "due",
+  slot: "wants",
+  cohort: "x86_64 script",
+  hasRunBefore: false,
+  isOnline: true,
+  isOnHold: false,
+  hasCanaryLabel: false,
+  process: { id: 1, sinceMs: 0 },
+  heartbeatAtMs: 0,
+  deferral: undefined,
+  reportRevision: 1,
+};
+const DONE = { stage: "done", slot: undefined } as const;
+const FAILED = { stage: "failed", slot: undefined } as const;
+
+/** A rollout without soak and brake, so that only its waves decide. */
+class Fleet {
+  readonly targets = new Map<string, Target>();
+  record: RolloutRecord | undefined;
+  settings: RolloutSettings = { soakSeconds: 0 };
+  nowMs = 0;
+
+  constructor(sizes: Record<string, number>) {
+    for (const [cohort, size] of Object.entries(sizes)) {
+      for (let index = 0; index < size; index++) {
+        this.targets.set(String(this.targets.size).padStart(DEVICE_ID_MAX_CHARS, "d"), { ...DUE, cohort });
+      }
+    }
+  }
+
+  /** Takes a step, and gives each device that may start its outcome. @returns how many those were */
+  step(outcome: (target: Target, index: number) => Partial<Target> = () => DONE): number {
+    const change = releaseChange(release({ name: "r", ...this.settings }));
+    const { gates, record } = previewRollout(change, this.targets, this.nowMs, this.record);
+    this.record = rolloutRecord(record, "");
+    const open = [...this.targets].filter(([id]) => gates.get(id) === "open");
+    for (const [index, [id, target]] of open.entries()) this.targets.set(id, { ...target, ...outcome(target, index) });
+    return open.length;
+  }
+
+  proceed(): void {
+    this.settings = { ...this.settings, acknowledgedHold: this.record?.hold?.id ?? "" };
+    this.nowMs++;
+  }
+}
+
+Deno.test("a good change reaches 10, 100, 1,000 and then all devices", () => {
+  const fleet = new Fleet({ "x86_64 script": 10_000 });
+  assertEquals([fleet.step(), fleet.step(), fleet.step(), fleet.step()], [10, 90, 900, 9_000]);
+});
+
+Deno.test("a bad change reaches ten devices of each architecture, whatever their build types", () => {
+  const fleet = new Fleet({ "x86_64 script": 6, "x86_64 compiled": 500, "aarch64 script": 500 });
+  assertEquals([fleet.step(() => FAILED), fleet.step(), fleet.record?.hold?.reason], [20, 0, "WaveFailed"]);
+});
+
+Deno.test("successes on one build type do not widen the wave of another", () => {
+  const fleet = new Fleet({ "x86_64 compiled": 500, "x86_64 script": 500 });
+  for (let step = 0; step < 6; step++) fleet.step(({ cohort }) => cohort.endsWith("script") ? FAILED : DONE);
+  assertEquals([...fleet.targets.values()].filter(({ stage }) => stage === "failed").length, 10);
+});
+
+Deno.test("a wave does without its slowest fifth, or an unlucky half", () => {
+  const next = (count: number, outcome: Partial<Target>) => {
+    const fleet = new Fleet({ "x86_64 script": 200 });
+    fleet.step((_, index) => index < count ? outcome : DONE);
+    return [fleet.step(), fleet.record?.hold?.reason];
+  };
+  assertEquals(next(2, { stage: "underWay" }), [90, undefined]);
+  assertEquals(next(3, { stage: "underWay" }), [0, undefined]);
+  assertEquals(next(5, FAILED), [90, undefined]);
+  assertEquals(next(6, FAILED), [0, "WaveFailed"]);
+  assertEquals(next(6, { stage: "underWay", isOnline: false }), [0, "WaveFailed"]);
+});
+
+Deno.test("a device that is stuck in its startup gives up its place", () => {
+  const fleet = new Fleet({ "x86_64 script": 200 });
+  fleet.step((_, index) => index < 4 ? { stage: "waiting" } : DONE);
+  assertEquals([fleet.step(), fleet.step()], [4, 90]);
+});
+
+Deno.test("proceeding admits the next wave, not everybody", () => {
+  const fleet = new Fleet({ "x86_64 script": 2_000 });
+  fleet.step(() => FAILED);
+  fleet.step();
+  fleet.proceed();
+  assertEquals([fleet.step(() => FAILED), fleet.step(), fleet.record?.hold?.reason], [90, 0, "WaveFailed"]);
+});
+
+Deno.test("a record fits its bucket with the largest waves and the most slots", () => {
+  const cohorts = ["x86_64 script", "x86_64 compiled", "aarch64 script", "aarch64 compiled"];
+  const fleet = new Fleet(Object.fromEntries(cohorts.map((name) => [name, 1_100])));
+  fleet.settings = { soakSeconds: 0, maxInFlight: IN_FLIGHT_MAX };
+  for (let step = 0; step < 5; step++) {
+    fleet.step(({ cohort }) => fleet.record?.cohorts?.find(({ name }) => name === cohort)?.wave === 3 ? {} : DONE);
+  }
+  assertEquals(fleet.record?.cohorts?.map(({ size }) => size), [1_000, 1_000, 1_000, 1_000]);
+  assert(JSON.stringify(fleet.record).length < 0.9 * ROLLOUT_MAX_BYTES);
+});
