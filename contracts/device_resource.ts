@@ -25,7 +25,6 @@ import {
   CAPABILITIES_MAX,
   EARLIER_FAILURES_MAX,
   FAILED_IDENTITIES_MAX,
-  GOOD_BINARIES_MAX,
   MOUNTS_MAX,
   NOT_RETRIED_MAX,
   TIED_RELEASES_MAX,
@@ -34,6 +33,7 @@ import { READINESS_STEPS, type ReadinessStep } from "./readiness.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { described } from "./schema.ts";
 import { writtenTime } from "./spec_fields.ts";
+import { GOOD_BINARIES_MAX } from "./wave_limits.ts";
 
 /** Label that always equals the device's id. */
 export const DEVICE_ID_LABEL = "device-id";

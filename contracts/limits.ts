@@ -287,14 +287,6 @@ export const SOAK_MAX_S = 86_400;
 export const ROLLOUT_CANARIES_MAX = 1_000;
 /** Largest `maxInFlight`, in devices. Their ids must fit in one rollout record. */
 export const IN_FLIGHT_MAX = 4_000;
-/** Devices of one architecture that get a change before any has proved it. */
-export const FIRST_WAVE_SIZE = 10;
-/** Largest wave whose devices a rollout record lists. The wave after it has no limit. */
-export const WAVE_SIZE_MAX = 1_000;
-/** Most cohorts of one rollout: each architecture and build type, with room for more. */
-export const COHORTS_MAX = 16;
-/** How many binaries a device's status remembers as having run well. */
-export const GOOD_BINARIES_MAX = 4;
 /** Release identities whose results the brake counts. Each renewal of a signed URL adds one. */
 export const ROLLOUT_IDENTITIES_MAX = 256;
 /** Maximum size of a rollout record, in bytes: enough for its lists with the longest ids. */

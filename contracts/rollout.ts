@@ -5,15 +5,9 @@
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
 import { detail, deviceId, instant, reason, sha256Hex, shortText, uuid } from "./formats.ts";
-import {
-  COHORTS_MAX,
-  FIRST_WAVE_SIZE,
-  IN_FLIGHT_MAX,
-  ROLLOUT_CANARIES_MAX,
-  ROLLOUT_IDENTITIES_MAX,
-  WAVE_SIZE_MAX,
-} from "./limits.ts";
+import { IN_FLIGHT_MAX, ROLLOUT_CANARIES_MAX, ROLLOUT_IDENTITIES_MAX } from "./limits.ts";
 import { described } from "./schema.ts";
+import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "./wave_limits.ts";
 
 /** Newest schema version of {@link rolloutRecord}. */
 export const ROLLOUT_SCHEMA = 1;

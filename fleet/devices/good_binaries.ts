@@ -4,7 +4,7 @@
  * @module
  */
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
-import { GOOD_BINARIES_MAX } from "../../contracts/limits.ts";
+import { GOOD_BINARIES_MAX } from "../../contracts/wave_limits.ts";
 
 /**
  * A binary is judged when the device moves on from it: only then is it known how its whole stay went.

@@ -7,8 +7,8 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
-import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/limits.ts";
 import type { Canary, Cohort, WaveStatus } from "../../contracts/rollout.ts";
+import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import { BRAKE_FAILURES_MIN } from "./brake.ts";
 import { judgeCanary, type Target } from "./canaries.ts";
 

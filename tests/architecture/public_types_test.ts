@@ -22,10 +22,6 @@ const ADDED_EXPORTS: readonly string[] = [
   "deploymentChangeRecord",
   "deploymentRolloutRecord",
   "Cohort",
-  "COHORTS_MAX",
-  "FIRST_WAVE_SIZE",
-  "GOOD_BINARIES_MAX",
-  "WAVE_SIZE_MAX",
   "WaveStatus",
 ];
 

@@ -115,7 +115,7 @@ fires("SiteSilent", 11, "the devices of one site do", async (fleet) => {
 fires("ReleaseFailing", 2, "too few devices fail for the brake, and more are waiting", async (fleet) => {
   await fleet.addDevices(30);
   await fleet.addIdleDevices(1);
-  await fleet.world.release("stable");
+  await fleet.world.release("stable", { soakSeconds: 0 });
   await fleet.startOperator();
   await fleet.world.untilRelease("stable", { current: 30 });
   await fleet.addDevices(3, "rolled-back");

@@ -57,7 +57,10 @@ testOnNats("a release's outcome survives its replacement, two operators and a re
   await untilPrinted(server, "release history second", /\(Deleted\) +2\/2/);
   // The device has upgraded since, but still knows why this binary failed.
   await world.untilRelease("third", { rolledBack: 1, lastError: "bad: 1.1.0 is bad" });
-  assertMatch((await fleetctl(server, "release devices third")).out, /bad .* RolledBack +SelfTestFailed .* 1.1.0 is bad/);
+  assertMatch(
+    (await fleetctl(server, "release devices third")).out,
+    /bad .* RolledBack +SelfTestFailed .* 1.1.0 is bad/,
+  );
   assertStringIncludes((await fleetctl(server, "describe device bad")).out, "earlier (SelfTestFailed, as first)");
   const { changes, rollouts } = JSON.parse((await fleetctl(server, "release history first -o json")).out);
   const { succeeded, failed } = rollouts[0].progress.at(-1);

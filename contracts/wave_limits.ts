@@ -1,0 +1,14 @@
+/**
+ * The sizes of waves, which bound the lists of a rollout. They may be tuned, so `mod.ts` does not export them.
+ *
+ * @module
+ */
+
+/** Devices of one architecture that get a change before any has proved it. */
+export const FIRST_WAVE_SIZE = 10;
+/** Largest wave whose devices a rollout record lists. The wave after it has no limit. */
+export const WAVE_SIZE_MAX = 1_000;
+/** Most cohorts of one rollout: each architecture and build type, with room for more. */
+export const COHORTS_MAX = 16;
+/** How many binaries a device's status remembers as having run well. */
+export const GOOD_BINARIES_MAX = 4;
