@@ -5,10 +5,11 @@
  */
 import { accepts } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import type { ResourceKind, StoredMetadata } from "../../contracts/resource.ts";
+import { RESOURCE_KINDS, type ResourceKind, type StoredMetadata } from "../../contracts/resource.ts";
 import { type FieldChange, fieldChanges } from "../../fleet/display/field_changes.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
+import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 
@@ -65,6 +66,18 @@ function whyOutdated(input: ManifestInput, { uid, generation, resourceVersion }:
   }
   if (input.resourceVersion === undefined || input.resourceVersion === resourceVersion) return undefined;
   return "it has changed since the document was exported";
+}
+
+/**
+ * The operator acts on each write as it comes, so the order of a file must not decide who goes first. Canaries precede
+ * other devices, devices precede what targets them, and a release precedes those that it outranks.
+ */
+export function inWriteOrder<T extends Pick<ManifestInput, "kind" | "labels" | "spec">>(inputs: readonly T[]): T[] {
+  const rank = (input: T) => {
+    if (input.kind === "Device") return Number(isCanary(input));
+    return "priority" in input.spec ? input.spec.priority : 0;
+  };
+  return inputs.toSorted((a, b) => RESOURCE_KINDS.indexOf(a.kind) - RESOURCE_KINDS.indexOf(b.kind) || rank(b) - rank(a));
 }
 
 export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {

@@ -15,7 +15,7 @@ import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
-import { type ApplyResult, planApply } from "../changes/plan.ts";
+import { type ApplyResult, inWriteOrder, planApply } from "../changes/plan.ts";
 import { newBinaries, previewApply, refuseRebuiltVersions, renderPreview } from "../changes/preview.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -34,9 +34,9 @@ Examples:
   fleetctl apply -f fleet/    all .yaml, .yml and .json files in the folder
   fleetctl get device device-1 -o yaml | sed 's/staging/production/' | fleetctl apply -f -
 
-All documents are validated before any is applied. A document replaces the whole spec, except that fields set by
-commands (such as paused or suspend) and metadata.labels keep their stored values if omitted. Only new tasks need
-confirmation; everything else takes effect immediately, so preview it with --dry-run.
+All documents are validated before any is applied, and devices are applied first. A document replaces the whole
+spec, except that fields set by commands (such as paused or suspend) and metadata.labels keep their stored values if
+omitted. Only new tasks need confirmation; everything else takes effect immediately, so preview it with --dry-run.
 
 Example manifests:
 ${indented(EXAMPLES.join("\n---\n"))}`;
@@ -155,21 +155,22 @@ async function confirmNewTasks(request: ApplyRequest, context: CommandContext): 
 }
 
 async function applyAll({ inputs, output }: ApplyRequest, { fleet, terminal }: CommandContext): Promise<void> {
-  const results: ApplyResult[] = [];
-  const progress = () => `${results.length} of ${inputs.length} documents`;
+  const results = new Map<ManifestInput, ApplyResult>();
+  const progress = () => `${results.size} of ${inputs.length} documents`;
   try {
     await withProgress(terminal, "applying", async (report) => {
-      for (const input of inputs) {
+      for (const input of inWriteOrder(inputs)) {
         const result = await applyInput(fleet.store, input);
-        results.push(result);
+        results.set(input, result);
         report(progress());
         if (output === "table") await terminal.out(`${qualifiedName(result.kind, result.name)} ${result.action}\n`);
         await printWarnings(result, terminal);
       }
     });
   } finally {
-    if (output === "json") await terminal.out(printableJson({ dryRun: false, results }));
-    if (results.length > 0 && results.length < inputs.length) {
+    const inFileOrder = inputs.flatMap((input) => results.get(input) ?? []);
+    if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
+    if (results.size > 0 && results.size < inputs.length) {
       await note(terminal, `${progress()} were applied before the error; run the same command again to continue`);
     }
   }

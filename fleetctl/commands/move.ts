@@ -32,6 +32,7 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
 import type { FleetState } from "../changes/impact.ts";
+import { inWriteOrder } from "../changes/plan.ts";
 import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
 import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
 import { retryOverwrite, writeOnce } from "../changes/write.ts";
@@ -219,10 +220,8 @@ function asImported(items: readonly MovedResource[], stored: FleetState, nowMs: 
   });
 }
 
-/** Releases go in order of priority, so that after an interruption no device is left to a superseded one. */
 function importKind(kind: ResourceKind, items: readonly MovedResource[], { fleet, terminal }: CommandContext) {
-  const priority = ({ spec }: MovedResource) => "priority" in spec ? spec.priority : 0;
-  const ordered = items.toSorted((a, b) => priority(b) - priority(a));
+  const ordered = inWriteOrder(items);
   const batch = kind === "Device" ? IMPORT_CONCURRENCY : 1;
   return withProgress(terminal, `importing ${KINDS[kind].plural}`, async (report) => {
     for (let done = 0; done < ordered.length; done += batch) {
