@@ -6,7 +6,7 @@
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../contracts/agent_upgrade.ts";
 import type { BucketName } from "../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../contracts/codec.ts";
-import type { Heartbeat } from "../contracts/device.ts";
+import type { DeviceInfo, Heartbeat } from "../contracts/device.ts";
 import type { DeviceStatus } from "../contracts/device_resource.ts";
 import { isFleetError } from "../contracts/errors.ts";
 import type { DeploymentStatus, DesiredDeployment, DesiredEntry } from "../contracts/fleet_deployment.ts";
@@ -148,6 +148,7 @@ export interface FleetAccess {
   nowMs(): number;
   /** Of the operator that started last. */
   operatorInfo(): Promise<Reported<OperatorInfo>>;
+  info(deviceId: string): Promise<Reported<DeviceInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
   /** When the broker received the latest heartbeat of these devices, and possibly of others. */
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, number>>>;

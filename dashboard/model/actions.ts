@@ -6,8 +6,10 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
+import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 
 export interface CommandLine {
@@ -53,39 +55,56 @@ function deletion(kind: ResourceKind, effect: string): Action<unknown> {
   return { command: `delete ${KINDS[kind].singular}`, label: "Delete", effect, destructive: true };
 }
 
-const isInService = ({ spec }: Device) => spec.retired === undefined;
-
-export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf[K]>[] } = {
-  AgentRelease: [
+function rolloutActions(kind: StagedKind): Action<StagedResource>[] {
+  const { attemptNoun, contentNoun, noun } = STAGED[kind];
+  return [
     {
-      command: "release pause",
+      command: `${noun} pause`,
       label: "Pause",
-      effect: "No more upgrades start. Running ones finish.",
+      effect: `No more ${attemptNoun}s start. Running ones finish.`,
       applies: ({ spec }) => !spec.paused,
     },
     {
-      command: "release resume",
+      command: `${noun} resume`,
       label: "Resume",
-      effect: "Waiting devices start to upgrade again.",
-      applies: ({ spec }) => spec.paused,
+      effect: `Waiting devices start to ${attemptNoun} again.`,
+      applies: ({ spec }) => spec.paused === true,
     },
     {
-      command: "release proceed",
+      command: `${noun} proceed`,
       label: "Proceed",
       verb: "Proceed with",
-      effect: "The release continues despite its current hold. New failures hold it again.",
+      effect: `The ${noun} continues despite its current hold. New failures hold it again.`,
       destructive: true,
       applies: ({ status }) => status?.rollout?.hold !== undefined,
     },
     {
-      command: "release retry",
+      command: `${noun} retry`,
       label: "Retry",
       effect: "Devices on which it failed try again.",
-      applies: ({ status }) => Boolean(status?.failed || status?.rolledBack || status?.rollout?.hold),
+      applies: (resource) => targetCounts(resource).failed > 0 || resource.status?.rollout?.hold !== undefined,
     },
+    {
+      command: `${noun} undo`,
+      label: "Undo",
+      effect: `It goes back to its last good ${contentNoun}, and a pause ends.`,
+      destructive: true,
+      applies: ({ metadata }) => resourceIdentity(metadata).generation > 1,
+    },
+  ];
+}
+
+const isInService = ({ spec }: Device) => spec.retired === undefined;
+
+export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf[K]>[] } = {
+  AgentRelease: [
+    ...rolloutActions("AgentRelease"),
     deletion("AgentRelease", "Its devices move to the next release by priority, if there is one."),
   ],
-  FleetDeployment: [deletion("FleetDeployment", "Devices remove its containers.")],
+  FleetDeployment: [
+    ...rolloutActions("FleetDeployment"),
+    deletion("FleetDeployment", "Devices remove its containers."),
+  ],
   TaskRun: [deletion("TaskRun", "No more devices start it. Its record stays in the history.")],
   TaskSchedule: [
     {

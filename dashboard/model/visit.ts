@@ -12,6 +12,8 @@ import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
 import type { FleetAccess, History } from "../../fleet/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { STAGED } from "../../fleet/kinds/staged.ts";
+import type { StagedKind } from "../../fleet/resource_store.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
   readControlPlaneState,
@@ -75,9 +77,9 @@ export class Visit {
     return this.history("runs", (fleet) => fleet.taskHistory());
   }
 
-  /** Those of one release name, or of all. */
-  rollouts(name?: string): Promise<readonly RolloutHistoryRecord[] | undefined> {
-    return this.history(`rollouts ${name ?? ""}`, (fleet) => fleet.rollouts(name));
+  /** Those of one name, or of all. */
+  rollouts(name?: string, kind: StagedKind = "AgentRelease"): Promise<readonly RolloutHistoryRecord[] | undefined> {
+    return this.history(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }
 
   /** Adds the latest heartbeats to one page of devices. */

@@ -6,6 +6,7 @@
 import { accepts } from "../../contracts/codec.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
+import { isStaged } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
 import {
   type Action,
@@ -31,7 +32,7 @@ export interface ActionRequest {
 /** What a yes refers to. Counts may move on, but another spec or another hold needs another question. */
 function stampOf(resource: ResourceOf[ResourceKind] | undefined): string {
   if (resource === undefined) return "new";
-  const hold = resource.kind === "AgentRelease" ? resource.status?.rollout?.hold?.id : undefined;
+  const hold = isStaged(resource) ? resource.status?.rollout?.hold?.id : undefined;
   return [resource.metadata.uid, resource.metadata.generation, hold].join();
 }
 

@@ -11,7 +11,8 @@ import { duration } from "../../fleet/display/format.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type Description, phaseTone, placementFields } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { STAGED } from "../../fleet/kinds/staged.ts";
+import type { ResourceOf, StagedKind } from "../../fleet/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
@@ -46,9 +47,12 @@ interface Extras<R> {
 }
 
 const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
-  AgentRelease: { progress: releaseProgress, history: releaseHistory },
+  AgentRelease: { progress: releaseProgress, history: (visit, name) => rolloutHistory(visit, "AgentRelease", name) },
   TaskRun: { progress: runProgress, history: runRecord },
-  FleetDeployment: { progress: deploymentProgress },
+  FleetDeployment: {
+    progress: deploymentProgress,
+    history: (visit, name) => rolloutHistory(visit, "FleetDeployment", name),
+  },
   TaskSchedule: { history: scheduleHistory },
   Device: { progress: upgradePhases },
 };
@@ -158,10 +162,10 @@ async function upgradePhases(visit: Visit, { metadata: { name }, status }: Devic
     );
 }
 
-async function releaseHistory(visit: Visit, name: string): Promise<Content> {
+async function rolloutHistory(visit: Visit, kind: StagedKind, name: string): Promise<Content> {
   const [rollouts, changes] = await Promise.all([
-    visit.rollouts(name),
-    visit.history(`changes ${name}`, (fleet) => fleet.releaseChanges(name)),
+    visit.rollouts(name, kind),
+    visit.history(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
   ]);
   if (rollouts === undefined || changes === undefined) return READING;
   if (rollouts.length + changes.length === 0) return undefined;

@@ -6,7 +6,7 @@
 import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, deviceKey, documentMaxBytes } from "../../contracts/buckets.ts";
 import type { Decoder } from "../../contracts/codec.ts";
-import { heartbeat } from "../../contracts/device.ts";
+import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import {
   deploymentChangeRecord,
@@ -109,6 +109,7 @@ export function busFleet(
       const decoded = read().then((entry) => decodeEntry(entry, operatorInfo, DEVICE_DOCUMENT_MAX_BYTES));
       return await orUnavailable(decoded, { kind: "unavailable" } as const);
     },
+    info: deviceDocument(BUCKETS.deviceInfo, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)),
     heartbeat: deviceDocument(BUCKETS.deviceHeartbeat, heartbeat, DEVICE_DOCUMENT_MAX_BYTES),
     upgradeStatus: deviceDocument(BUCKETS.upgradeStatus, agentUpgradeStatus, STATUS_MAX_BYTES),
     upgradeIntent: deviceDocument(BUCKETS.upgradeIntent, agentUpgradeAttempt, ATTEMPT_MAX_BYTES),

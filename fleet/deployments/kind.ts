@@ -3,6 +3,8 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import {
   type DeploymentPhase,
   type DeploymentStatus,
@@ -11,7 +13,7 @@ import {
   fleetDeploymentStatus,
 } from "../../contracts/fleet_deployment.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { PodmanV0, WorkloadContainer } from "../../contracts/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { workloadProblems } from "../../contracts/workload_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -46,6 +48,15 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import {
+  holdAdvice,
+  isWithCanaries,
+  pausedAdvice,
+  type Progress,
+  revisionWarnings,
+  rolloutFields,
+} from "../rollout/advice.ts";
+import { unprovenState } from "../rollout/conditions.ts";
 
 export const DEPLOYMENT_KIND: KindDefinition<FleetDeployment> = {
   name: resourceName,
@@ -59,8 +70,11 @@ spec:
   podmanV0:
     containers:
       - {name: app, image: "registry.example/shop/app:1.4", ports: [{containerPort: 8080, hostPort: 8080}]}`,
+  // Without defaults, so that applying a manifest that was stored before these fields existed changes nothing.
+  commandFields: (stored) =>
+    defined({ revision: stored?.revision, paused: stored?.paused, acknowledgedHold: stored?.acknowledgedHold }),
   specProblems: ({ podmanV0 }, path) => workloadProblems(podmanV0, `${path}.podmanV0`),
-  applyWarnings: placementWarnings,
+  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("deployment", spec, stored)],
 
   singular: "deployment",
   plural: "deployments",
@@ -80,6 +94,8 @@ spec:
     ageColumn(nowMs),
   ],
   wideColumns: [
+    { title: "WORKLOAD", cell: ({ spec }) => workloadVersion(spec.podmanV0) },
+    numberColumn("REV", ({ spec }) => spec.revision ?? 1),
     { title: "IMAGES", cell: ({ spec }) => spec.podmanV0?.containers.map(({ image }) => image).join(",") },
     ...placementColumns(({ spec }: FleetDeployment) => spec),
   ],
@@ -92,18 +108,33 @@ const STATE_TONES = {
   Placing: "busy",
   NoTargets: "faint",
   Ready: "good",
+  Soaking: "busy",
+  Dying: "bad",
+  Paused: "busy",
+  Held: "bad",
+  Canaries: "busy",
   Pending: "busy",
   Degraded: "bad",
 } as const;
 
-export function deploymentState({ metadata, status }: FleetDeployment): keyof typeof STATE_TONES {
+export function deploymentState({ metadata, spec, status }: FleetDeployment): keyof typeof STATE_TONES {
   // Counts for an older spec say nothing about this one.
   if (status === undefined || status.observedGeneration !== metadata.generation) return "New";
   if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
   if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Placing";
   if (status.targets === 0) return "NoTargets";
+  if (status.ready === status.targets) return unprovenState(status.rollout) ?? "Ready";
+  if (spec.paused && status.waiting) return "Paused";
+  if (status.rollout?.hold !== undefined) return "Held";
   if (status.failed > 0) return "Degraded";
-  return status.ready === status.targets ? "Ready" : "Pending";
+  return isWithCanaries(status.rollout) ? "Canaries" : "Pending";
+}
+
+export function deploymentProgress(deployment: FleetDeployment): Progress {
+  const state = deploymentState(deployment);
+  if (state === "Ready") return "done";
+  if (state === "Degraded") return deployment.status?.pending ? "unfinished" : "blocked";
+  return ["NotAccepted", "NoTargets", "Paused", "Held"].includes(state) ? "blocked" : "unfinished";
 }
 
 function stateCell(deployment: FleetDeployment): Cell {
@@ -133,8 +164,12 @@ function describe(deployment: FleetDeployment, nowMs: number): Description {
     ["UID", metadata.uid],
     ["Generation", String(metadata.generation)],
     ["On devices", metadata.annotations && identityText(metadata)],
+    ["Workload", workloadVersion(spec.podmanV0)],
+    ["Revision", String(spec.revision ?? 1)],
     ...placementFields(spec),
     ["State", stateCell(deployment)],
+    ["Paused", spec.paused ? toned("yes", "busy") : "no"],
+    ...rolloutFields(spec, status?.rollout),
     ["Last error", toned(status?.lastError, "bad")],
   ];
   const counts: Count[] = status === undefined ? [] : [
@@ -155,8 +190,44 @@ function describe(deployment: FleetDeployment, nowMs: number): Description {
   };
 }
 
+/** The short form of a description, for `fleetctl deployment status`. */
+export function describeDeploymentProgress(deployment: FleetDeployment): Description {
+  const { metadata, spec } = deployment;
+  const state = deploymentState(deployment);
+  const status = state === "New" ? undefined : deployment.status;
+  const counts = status && joined([
+    `${status.ready} of ${status.targets} ready`,
+    `${status.pending - (status.waiting ?? 0)} changing`,
+    `${status.waiting ?? 0} waiting`,
+    status.failed > 0 ? `${status.failed} failed` : undefined,
+  ]);
+  const fields: Field[] = [
+    ["Name", metadata.name],
+    ["Workload", workloadText(spec.podmanV0)],
+    ["State", stateCell(deployment)],
+    ["Devices", counts],
+    ...rolloutFields(spec, status?.rollout),
+  ];
+  return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment) };
+}
+
+/** `3fa9c2d1e07b (registry.example/shop/app:1.4)` */
+export function workloadText(workload: PodmanV0): string {
+  return `${workloadVersion(workload)} (${workload.containers.map(({ image }) => image).join(", ")})`;
+}
+
 export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
-  const { metadata: { name }, spec, status: { failed = 0, pending = 0 } = {} } = deployment;
+  const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout } = {} } = deployment;
+  const failures: Advice[] = failed === 0 ? [] : [{
+    code: "DevicesFailed",
+    problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
+    steps: [
+      `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
+      "find the cause: fleetctl describe device NAME",
+      "fix the image, registry or device (the agent retries automatically), or apply a corrected spec",
+      `or go back: ${shell`fleetctl deployment undo ${name}`}`,
+    ],
+  }];
   switch (deploymentState(deployment)) {
     case "New":
       return [NO_STATUS_ADVICE];
@@ -168,16 +239,12 @@ export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
         problem: "No device matches its groups and labels",
         steps: [checkPlacementStep(spec)],
       }];
+    case "Paused":
+      return [...holdAdvice("deployment", name, rollout?.hold), ...failures, pausedAdvice("deployment", name)];
+    case "Held":
+      return [...holdAdvice("deployment", name, rollout?.hold), ...failures];
     case "Degraded":
-      return [{
-        code: "DevicesFailed",
-        problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
-        steps: [
-          `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
-          "find the cause: fleetctl describe device NAME",
-          "fix the image, registry or device (the agent retries automatically), or apply a corrected spec",
-        ],
-      }];
+      return failures;
     case "Pending":
       return [{
         code: "Pending",

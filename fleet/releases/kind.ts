@@ -5,7 +5,6 @@
  */
 import {
   type AgentRelease,
-  type AgentReleaseSpec,
   agentReleaseSpec,
   type AgentReleaseStatus,
   agentReleaseStatus,
@@ -14,7 +13,7 @@ import {
 } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
 import { resourceName } from "../../contracts/formats.ts";
-import type { HoldReason, RolloutHold } from "../../contracts/rollout.ts";
+import type { RolloutHold } from "../../contracts/rollout.ts";
 import { shell } from "../../lib/shell_command.ts";
 import {
   type Advice,
@@ -48,6 +47,15 @@ import {
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
 } from "../kind.ts";
+import {
+  holdAdvice,
+  isWithCanaries,
+  pausedAdvice,
+  type Progress,
+  revisionWarnings,
+  rolloutFields,
+} from "../rollout/advice.ts";
+import { holdInForce, unprovenState } from "../rollout/conditions.ts";
 import { rolloutOf, rolloutsSection } from "../rollout/history.ts";
 
 export const RELEASE_KIND: KindDefinition<AgentRelease> = {
@@ -69,7 +77,7 @@ spec:
       acknowledgedHold: stored?.acknowledgedHold,
     }),
   specProblems: ({ artifacts }, path) => artifactProblems(artifacts, `${path}.artifacts`),
-  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings(spec, stored)],
+  applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("release", spec, stored)],
 
   singular: "release",
   plural: "releases",
@@ -116,20 +124,14 @@ async function loadRows(releases: readonly AgentRelease[], fleet: FleetAccess): 
   return { rows, notes: [] };
 }
 
-function revisionWarnings({ revision }: AgentReleaseSpec, stored: AgentReleaseSpec | undefined): string[] {
-  if (stored === undefined || revision >= stored.revision) return [];
-  return [
-    `spec.revision goes back from ${stored.revision} to ${revision}, so devices that failed at that revision will ` +
-    "not retry; omit the field to keep the value set by 'fleetctl release retry'",
-  ];
-}
-
 const STATE_TONES = {
   New: "faint",
   NotAccepted: "bad",
   Conflict: "bad",
   NoTargets: "faint",
   Complete: "good",
+  Soaking: "busy",
+  Dying: "bad",
   Paused: "busy",
   Held: "bad",
   Canaries: "busy",
@@ -145,16 +147,15 @@ export function releaseState({ spec, status }: AgentRelease): keyof typeof STATE
   if (condition("Ready")?.reason === "Placing") return "Waiting";
   if (condition("Conflict")?.status === "True") return "Conflict";
   if (status.targets === 0) return "NoTargets";
-  if (status.current === status.targets) return "Complete";
+  if (status.current === status.targets) return unprovenState(status.rollout) ?? "Complete";
   if (spec.paused) return "Paused";
   if (status.rollout?.hold !== undefined) return "Held";
-  if (status.rollout?.rule === "CanariesFirst" && status.rollout.openedAt === undefined) return "Canaries";
+  if (isWithCanaries(status.rollout)) return "Canaries";
   if (status.upgrading > 0) return "Upgrading";
   return pendingCount(status) > 0 ? "Waiting" : "Stuck";
 }
 
-/** For pipelines. `blocked` means that it will not reach every target unless somebody acts. */
-export function releaseProgress(release: AgentRelease): "done" | "blocked" | "unfinished" {
+export function releaseProgress(release: AgentRelease): Progress {
   if (isOutdated(release)) return "unfinished";
   const state = releaseState(release);
   if (state === "Complete") return "done";
@@ -163,7 +164,7 @@ export function releaseProgress(release: AgentRelease): "done" | "blocked" | "un
     type === "Progressing" && status === "True"
   );
   if (state === "Conflict" && isProgressing) return "unfinished";
-  return state === "Canaries" || state === "Upgrading" || state === "Waiting" ? "unfinished" : "blocked";
+  return ["Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
 }
 
 function isOutdated({ metadata: { generation }, status }: AgentRelease): boolean {
@@ -217,7 +218,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ...placementFields(spec),
     ["State", stateCell({ ...release, replaced })],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
-    ...rolloutFields(release),
+    ...progressFields(release),
     ["Updaters", updatersText(release)],
     ["Last error", toned(status?.lastError, "bad")],
   ];
@@ -241,21 +242,13 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
   };
 }
 
-function rolloutFields({ spec: { maxInFlight, soakSeconds }, status }: AgentRelease): Field[] {
-  const { rule, canaries, canariesPassed } = status?.rollout ?? {};
-  const soak = soakSeconds === undefined ? "two heartbeats" : `${soakSeconds} s`;
-  const texts = {
-    Undecided: "not chosen yet",
-    CanariesFirst: `${canariesPassed} of ${canaries} passed (soak: ${soak})`,
-    AllAtOnce: "none",
-    Unguarded: "none, and no brake: an earlier operator began this rollout",
-  };
+function progressFields({ spec, status }: AgentRelease): Field[] {
   const downloaded = status?.downloadedBytes === undefined ? undefined : byteSize(status.downloadedBytes);
-  return [["Canaries", rule && texts[rule]], ["Max in flight", maxInFlight?.toString()], ["Downloaded", downloaded]];
+  return [...rolloutFields(spec, status?.rollout), ["Downloaded", downloaded]];
 }
 
 /** The short form of a description, for `fleetctl release status`. */
-export function describeProgress(stored: AgentRelease): Description {
+export function describeReleaseProgress(stored: AgentRelease): Description {
   const { status: _outdated, ...unprocessed } = stored;
   const release: AgentRelease = isOutdated(stored) ? unprocessed : stored;
   const { metadata, spec, status } = release;
@@ -266,7 +259,7 @@ export function describeProgress(stored: AgentRelease): Description {
     ["Version", spec.version],
     ["State", stateCell(release)],
     ["Devices", status && joined([counts, problemText(status)])],
-    ...rolloutFields(release),
+    ...progressFields(release),
   ];
   return {
     data: { release: stored, state: releaseState(release) },
@@ -278,52 +271,17 @@ export function describeProgress(stored: AgentRelease): Description {
 export function releaseAdvice(release: AgentRelease): Advice[] {
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
-  const advice = [
+  return [
     ...placementAdvice(release),
-    ...holdAdvice(name, status),
+    ...holdAdvice("release", name, effectiveHold(status)),
     ...failureAdvice(name, status),
+    ...spec.paused && status.current !== status.targets ? [pausedAdvice("release", name)] : [],
   ];
-  if (spec.paused && status.current !== status.targets) {
-    advice.push({
-      code: "Paused",
-      problem: "The release is paused: running upgrades finish, but no new ones start",
-      steps: [`resume it: ${shell`fleetctl release resume ${name}`}`],
-    });
-  }
-  return advice;
 }
 
 /** The hold, unless it keeps no device waiting because the release is everywhere or has been superseded. */
 export function effectiveHold(status: AgentReleaseStatus | undefined): RolloutHold | undefined {
-  return status?.current === status?.targets ? undefined : status?.rollout?.hold;
-}
-
-function holdAdvice(name: string, status: AgentReleaseStatus): Advice[] {
-  const hold = effectiveHold(status);
-  if (hold === undefined) return [];
-  const look = `find the cause: ${shell`fleetctl describe device ${hold.device}`}`;
-  const retry = `release a fixed version, or try this one again: ${shell`fleetctl release retry ${name}`}`;
-  const steps: Readonly<Record<string, string[]>> = {
-    CanaryFailed: [look, retry],
-    CanaryRestarted: [`on ${hold.device}, see why the agent ended: journalctl -u fleet-agent`, retry],
-    CanaryIncapable: [look, "fix it, and the release continues by itself"],
-    CanaryWithdrawn: [
-      "restore the device's groups and labels or end its hold, and the release continues by itself",
-      `if it is gone for good, choose the canaries again: ${shell`fleetctl release retry ${name}`}`,
-    ],
-    CanaryDeferred: [look, "fix it, and the release continues by itself"],
-    CanarySilent: [look, "check its power and network; if they are fine, suspect the new version"],
-    NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
-    BrakeApplied: [`see the errors: ${shell`fleetctl release devices ${name}`}`, "release a fixed version"],
-    WaveFailed: [look, "if a URL is wrong, correct it, and the release continues by itself", retry],
-    DevicesSilent: [look, "check their power and network; if they are fine, suspect the new version"],
-    DevicesRestarting: [`on ${hold.device}, see why the agent ends: journalctl -u fleet-agent`],
-  } satisfies Record<HoldReason, string[]>;
-  return [{
-    code: hold.reason,
-    problem: `The release is held: ${hold.message}`,
-    steps: [...steps[hold.reason] ?? [], `or accept the risk and continue: ${shell`fleetctl release proceed ${name}`}`],
-  }];
+  return status && holdInForce(status.rollout, status.current, status.targets);
 }
 
 function placementAdvice(release: AgentRelease): Advice[] {

@@ -130,11 +130,13 @@ export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs:
   return section(
     "Rollouts",
     tableBlock(records, [
+      numberColumn("GEN", ({ generation }) => generation),
       { title: "VERSION", cell: ({ version }) => version },
       numberColumn("REV", ({ revision }) => revision),
       { title: "STARTED", cell: ({ startedAt }) => ageOf(startedAt, nowMs) },
       { title: "ENDED", cell: ({ end }) => end && withDetail(ageOf(end.at, nowMs), end.reason) },
       { title: "REACHED", align: "right", cell: ({ current, targets }) => `${current}/${targets}` },
+      { title: "GOOD", cell: (record) => wentWell(record) ? toned("yes", "good") : "no" },
       { title: "FAILURES", cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
     ]),
   );

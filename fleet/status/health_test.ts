@@ -176,6 +176,8 @@ Deno.test("every state of a release is healthy or reported", async () => {
     Conflict: [{ conditions: [condition("Conflict", "PriorityTie")] }],
     NoTargets: [{}],
     Complete: [{ targets: 1, current: 1 }],
+    Soaking: [{ targets: 1, current: 1, rollout: ROLLOUT }],
+    Dying: [{ targets: 1, current: 1, rollout: { ...ROLLOUT, dying: 1 } }],
     Paused: [{ targets: 1 }, { paused: true }],
     Held: [held("CanaryFailed")],
     Canaries: [{ targets: 1, rollout: ROLLOUT }],
@@ -193,7 +195,7 @@ Deno.test("every state of a release is healthy or reported", async () => {
     });
     assertEquals(
       codes === "",
-      ["NoTargets", "Complete", "Canaries", "Upgrading"].includes(state),
+      ["NoTargets", "Complete", "Soaking", "Canaries", "Upgrading"].includes(state),
       `${state}: ${codes}`,
     );
   }
@@ -213,11 +215,16 @@ Deno.test("every state of a deployment is healthy or reported", async () => {
     Ready: { ready: 1 },
     Pending: { pending: 1 },
     Degraded: { failed: 1 },
+    Soaking: { ready: 1, rollout: ROLLOUT },
+    Dying: { ready: 1, rollout: { ...ROLLOUT, dying: 1 } },
+    Canaries: { pending: 1, rollout: ROLLOUT },
+    Paused: { pending: 1, waiting: 1 },
+    Held: { pending: 1, rollout: { ...ROLLOUT, hold: { id: "1", reason: "CanaryFailed", message: "why" } } },
   };
   const states = Object.keys(DEPLOYMENT_VERDICTS) as (keyof typeof samples)[];
-  await walk(states, ["Placing", "Ready", "Pending"], (state) => async (fleet) => {
+  await walk(states, ["Placing", "Ready", "Pending", "Soaking", "Canaries"], (state) => async (fleet) => {
     const status = { targets: 1, ready: 0, failed: 0, pending: 0, observedGeneration: 1, ...samples[state] };
-    await fleet.deployment("web", {}, status);
+    await fleet.deployment("web", { paused: state === "Paused" }, status);
     assertEquals((await fleet.store.list("FleetDeployment")).map(deploymentState), [state]);
   });
 });

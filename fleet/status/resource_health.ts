@@ -32,6 +32,8 @@ type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
+  // Ends with the next heartbeats, or becomes Dying.
+  Soaking: null,
   // As every release has once a later one has taken over.
   NoTargets: null,
   // Becomes OperatorDown.
@@ -48,18 +50,26 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Conflict: "Conflict",
   Paused: "ReleasePaused",
   Held: "ReleaseHeld",
+  Dying: "ReleaseDying",
 };
 
 export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> = {
   Ready: null,
   // Becomes OperatorDown.
   New: null,
+  // Ends with the next heartbeats, or becomes Dying.
+  Soaking: null,
+  // Becomes DeploymentHeld.
+  Canaries: null,
   // These two become DeploymentStuck.
   Placing: null,
   Pending: null,
   NoTargets: "NoTargets",
   NotAccepted: "NotAccepted",
   Degraded: "DeploymentFailing",
+  Paused: "DeploymentPaused",
+  Held: "DeploymentHeld",
+  Dying: "DeploymentDying",
 };
 
 /** The deadline ends every run that is under way. */

@@ -8,14 +8,17 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { counted, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import type { MalformedChange, ResourceOf } from "../../fleet/resource_store.ts";
+import type { MalformedChange, ResourceOf, StagedResource } from "../../fleet/resource_store.ts";
 import { inputError } from "../../lib/program.ts";
 import type { OutputOptions, Target } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
+import { indentedLines } from "../render/description.ts";
 import { type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
-import { fleetImpact, type FleetState, ofKind } from "./impact.ts";
+import { type FleetImpact, fleetImpact } from "./impact.ts";
+import { type FleetState, ofKind, withGeneration } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { readRolloutSources, startLines } from "./rollout_preview.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
 
 export interface ChangeOptions {
@@ -56,18 +59,46 @@ export async function reviewChange<K extends ResourceKind>(
 ): Promise<void> {
   const { terminal } = context;
   if (!dryRun && (yes || !terminal.canAsk)) return;
+  const impact = await predictChange({ kind, names }, change, context);
+  const named = new Set(names);
+  const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
+  const action = `${verb} ${partialList(shown, named.size)}`;
+  const lines = startLines(impact.rollouts, terminal.paint, named.size === 1 ? shown[0] : undefined);
+  if (dryRun) {
+    await terminal.out(
+      `${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n${indentedLines(lines)}`,
+    );
+  } else if (impact.newAttempts > 0 || impact.workloadsChanged > 0) {
+    await confirmChange(`${action}? This would ${impactText(impact)}.`, lines, terminal);
+  }
+}
+
+/** @param change See {@link reviewChange} */
+export async function predictChange<K extends ResourceKind>(
+  { kind, names }: Target<K>,
+  change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
+  context: CommandContext,
+): Promise<FleetImpact> {
+  const { fleet } = context;
   const before = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
   const named = new Set(names);
   const changed = ofKind(before, kind).map((one) => named.has(one.metadata.name) ? change(one) : one);
   const after = [...before.filter((one) => one.kind !== kind), ...changed.filter((one) => one !== null)];
-  const impact = fleetImpact(before, after, [], context.fleet.nowMs());
-  const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
-  const action = `${verb} ${partialList(shown, named.size)}`;
-  if (dryRun) return await terminal.out(`${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n`);
-  if (impact.newAttempts === 0 && impact.workloadsChanged === 0) return;
-  if (await terminal.confirm(`${action}? This would ${impactText(impact)}.`) === false) {
+  return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
+}
+
+/** @throws {FleetError} `E_NOT_CONFIRMED` if the user declines */
+export async function confirmChange(question: string, details: readonly string[], terminal: Terminal): Promise<void> {
+  if (details.length > 0) await terminal.err(indentedLines(details));
+  if (await terminal.confirm(question) === false) {
     throw new FleetError("Nothing was changed", { code: "E_NOT_CONFIRMED" });
   }
+}
+
+/** A resource as the store would hold it after these fields were set. */
+export function withSpec<R extends StagedResource>(resource: R, fields: Partial<StagedResource["spec"]>): R {
+  const spec = { ...resource.spec, ...fields };
+  return { ...resource, metadata: withGeneration(resource, spec), spec };
 }
 
 /**

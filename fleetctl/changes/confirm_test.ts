@@ -5,7 +5,7 @@ import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_f
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { deleteCommand } from "../commands/delete.ts";
-import { changeReleaseCommand, type ReleaseChange } from "../commands/release.ts";
+import { changeRolloutCommand, type RolloutChange } from "../commands/rollout.ts";
 
 interface Asked {
   /** What a person answers; null without a terminal. */
@@ -64,7 +64,8 @@ Deno.test("a dry run says what a deletion would do, and deletes nothing", async 
     [
       `Delete fleetdeployment/web (dry run): this would change containers on 1 device ${groups}\n`,
       `Delete device/d1 (dry run): this would change containers on 1 device ${groups}\n`,
-      `Delete agentrelease/newest (dry run): this would start an upgrade on 2 devices ${groups}\n`,
+      `Delete agentrelease/newest (dry run): this would start an upgrade on 2 devices ${groups}\n` +
+      "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices (d1, d2)\n",
     ],
   );
   assertEquals([(await fleet.store.list("Device")).length, (await fleet.store.list("AgentRelease")).length], [2, 2]);
@@ -74,15 +75,16 @@ Deno.test("resume and retry say how many devices would upgrade", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.release("r", { paused: true });
   await fleet.device("d1", ["edge"], sampleDeviceStatus());
-  const change = async (what: ReleaseChange) => {
+  const change = async (what: RolloutChange) => {
     const terminal = terminalOf({ answer: true });
     const invocation = {
+      kind: "AgentRelease" as const,
       change: what,
       names: ["r"],
       dryRun: false,
       yes: false,
     };
-    await changeReleaseCommand(invocation, { fleet: fleet.access, terminal });
+    await changeRolloutCommand(invocation, { fleet: fleet.access, terminal });
     return terminal.questions;
   };
   assertEquals(await change("retry"), []);

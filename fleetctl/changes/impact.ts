@@ -5,32 +5,19 @@
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { sameContainers } from "../../contracts/container_content.ts";
 import { defined } from "../../contracts/defined.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { place } from "../../contracts/placement.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
-import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
-import {
-  type AttemptDecision,
-  decideAttempt,
-  type DesiredReason,
-  type InfoFacts,
-} from "../../fleet/releases/attempt.ts";
-import { selectRelease } from "../../fleet/releases/desired_release.ts";
-import { isAvailable, rolloutIdentity } from "../../fleet/releases/rollout.ts";
-import type { ResourceOf } from "../../fleet/resource_store.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { continuedRollout } from "../../fleet/kinds/staged.ts";
+import type { DesiredReason } from "../../fleet/releases/attempt.ts";
+import { isAvailable } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
-import { byName } from "./plan.ts";
-
-/** Resources of any kind. */
-export type FleetState = readonly ResourceOf[ResourceKind][];
-
-export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): ResourceOf[K][] {
-  return fleet.filter((resource): resource is ResourceOf[K] => resource.kind === kind);
-}
+import { type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
+import { byName, type FleetState, ofKind } from "./plan.ts";
+import { type Course, predictCourses, type RolloutSources, type RolloutStart } from "./rollout_preview.ts";
 
 /** Every prediction names its source of groups, because the operator can be configured to use another one. */
 export const GROUPS_FROM = "Device.spec.groups";
@@ -40,6 +27,8 @@ export interface FleetImpact {
   readonly releases: readonly ReleaseImpact[];
   readonly deployments: readonly DeploymentImpact[];
   readonly devices: readonly DeviceImpact[];
+  /** Who would go first, for each release and deployment that the change affects. */
+  readonly rollouts: readonly RolloutStart[];
   /** Devices in the whole fleet that would start an upgrade because of the change. */
   readonly newAttempts: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
@@ -82,8 +71,7 @@ export interface DeviceImpact {
   readonly before: string;
   readonly after: string;
   readonly wouldUpgrade: boolean;
-  /** Sorted names. */
-  readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
+  readonly deployments: DeviceChange["deployments"];
 }
 
 /** Totals cover the whole fleet. Only the resources in `itemized` are listed individually. */
@@ -92,6 +80,7 @@ export function fleetImpact(
   after: FleetState,
   itemized: readonly { readonly kind: ResourceKind; readonly name: string }[] = [],
   nowMs = Date.now(),
+  sources: RolloutSources = new Map(),
 ): FleetImpact {
   const namesOf = (kind: ResourceKind) => itemized.filter((item) => item.kind === kind).map(({ name }) => name);
   const changedReleases = byName(ofKind(after, "AgentRelease"));
@@ -116,11 +105,12 @@ export function fleetImpact(
   const devices: DeviceImpact[] = [];
   let newAttempts = 0;
   let workloadsChanged = 0;
-  for (const change of deviceChanges(before, after, nowMs)) {
-    const { device, was, will, deployments: { gained, changed, lost } } = change;
-    // A device that is still waiting for one version is affected too if it gets another instead.
-    if (will.upgradeTo !== undefined && will.upgradeTo !== was?.upgradeTo) newAttempts++;
-    if ([...gained, ...changed, ...lost].some((name) => obstacle(change, name) === null)) workloadsChanged++;
+  const changes = [...deviceChanges(before, after, nowMs)];
+  const courses = predictCourses({ before, after, changes, itemized, sources, nowMs });
+  for (const change of changes) {
+    const { device, was, will } = change;
+    if (startsUpgrade(change, courses)) newAttempts++;
+    if (changesContainers(change, courses)) workloadsChanged++;
     for (const impact of releases) countForRelease(impact, change);
     for (const impact of deployments) countForDeployment(impact, change);
     if (!deviceNames.has(device.metadata.name)) continue;
@@ -132,105 +122,33 @@ export function fleetImpact(
       deployments: change.deployments,
     });
   }
-  return { groupsFrom: GROUPS_FROM, releases, deployments, devices, newAttempts, workloadsChanged };
+  const rollouts = [...courses.values()].filter(({ isShown }) => isShown).map(({ start }) => start);
+  return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, newAttempts, workloadsChanged };
 }
 
-export function continuedRollout(release: AgentRelease | undefined): RolloutStatus | undefined {
-  const rollout = release?.status?.rollout;
-  return release && rollout?.identity === rolloutIdentity(release.spec) && rollout.rule !== "Undecided"
-    ? rollout
-    : undefined;
+function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
+  const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
+  if (will.upgradeTo === undefined || course?.isStopped) return false;
+  // A device that is still waiting for one version is affected too if it gets another instead.
+  return will.upgradeTo !== was?.upgradeTo || course?.wasStopped === true;
 }
 
-/** What the operator would decide for one device. */
-export interface Outlook {
-  readonly desired: ReturnType<typeof selectRelease>;
-  readonly release: string | undefined;
-  readonly reason: DesiredReason;
-  /** The version of the attempt that it would write, if any. */
-  readonly upgradeTo: string | undefined;
-  readonly deployments: ReadonlyMap<string, FleetDeployment>;
-}
-
-interface DeviceChange {
-  readonly device: Device;
-  /** Undefined for a new device. */
-  readonly was: Outlook | undefined;
-  readonly will: Outlook;
-  readonly deployments: DeviceImpact["deployments"];
-}
-
-function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<DeviceChange> {
-  const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
-  const formerDevices = byName(ofKind(before, "Device"));
-  for (const device of ofKind(after, "Device")) {
-    const former = formerDevices.get(device.metadata.name);
-    const was = former && outlookBefore(former);
-    const will = outlookAfter(device);
-    yield { device, was, will, deployments: compareDeployments(was?.deployments ?? new Map(), will.deployments) };
-  }
-}
-
-export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) => Outlook {
-  const releases = ofKind(fleet, "AgentRelease");
-  const deployments = ofKind(fleet, "FleetDeployment");
-  return (device) => {
-    const subject = { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
-    const desired = selectRelease(releases, subject);
-    const release = desired.kind === "release" ? desired.release : undefined;
-    const { reason, write } = predictAttempt(device, desired, nowMs);
-    return {
-      desired,
-      release: release?.metadata.name,
-      reason,
-      upgradeTo: write === null ? undefined : release?.spec.version,
-      deployments: byName(deployments.filter(({ spec }) => place(spec, subject).placed)),
-    };
-  };
-}
-
-function predictAttempt(device: Device, desired: Outlook["desired"], nowMs: number): AttemptDecision {
-  const { metadata, status } = device;
-  const rolledBack = status?.desiredReason === "RolledBack";
-  return decideAttempt({
-    deviceId: metadata.name,
-    nowMs: 0,
-    info: infoOf(status),
-    // Intents are not read: the operator would replace one that belongs to another release anyway.
-    intent: null,
-    upgrade: status?.upgrade === undefined ? null : { ...status.upgrade, rolledBack, receivedAtMs: 0 },
-    notRetried: status?.notRetried ?? status?.failedIdentities ?? [],
-    quarantined: status?.quarantined ?? false,
-    hasSharedId: status?.sharedIdSince !== undefined,
-    leftAlone: whyLeftAlone(device, nowMs),
-    desired,
+function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
+  const { device, will, deployments: { changed, gained, lost } } = change;
+  const affected = [...will.deployments].filter(([name, { status }]) => {
+    const course = courses.get(qualifiedName("FleetDeployment", name));
+    // A device that joins gets the last good workload meanwhile.
+    if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
+    if (course === undefined) return changed.includes(name);
+    return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.wasStopped);
   });
-}
-
-function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
-  const { agentVersion, arch, form, updaterVersion, capabilities = [] } = status ?? {};
-  if (agentVersion === undefined || arch === undefined) return null;
-  if (form !== "compiled" && form !== "script" && form !== "source") return null;
-  const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
-  // Received after the upgrade status, so that the reported version counts as settled.
-  return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
+  return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === null);
 }
 
 function outlookText({ desired, release, reason, upgradeTo }: Outlook): string {
   if (desired.kind === "tie") return `tie of ${desired.names.join(", ")}`;
   if (desired.kind === "none") return `none (${desired.reason})`;
   return `${release} (${upgradeTo === undefined ? reason : `upgrade to ${upgradeTo}`})`;
-}
-
-function compareDeployments(before: Outlook["deployments"], after: Outlook["deployments"]) {
-  return {
-    gained: [...after.keys()].filter((name) => !before.has(name)).sort(),
-    lost: [...before.keys()].filter((name) => !after.has(name)).sort(),
-    changed: [...after].flatMap(([name, { spec }]) => {
-      const old = before.get(name)?.spec;
-      return old === undefined || old === spec || sameContainers(old.podmanV0, spec.podmanV0) ? [] : [name];
-    }).sort(),
-  };
 }
 
 function countForRelease(impact: ReleaseImpact, { device, was, will }: DeviceChange): void {
@@ -262,15 +180,4 @@ function countForDeployment(impact: DeploymentImpact, change: DeviceChange): voi
   const blocked = obstacle(change, name);
   if (blocked !== null) impact[blocked]++;
   else if (change.deployments.changed.includes(name)) impact.changed++;
-}
-
-/** What would keep the device from acting on a change to this deployment. */
-export function obstacle(
-  { device, will }: Pick<DeviceChange, "device" | "will">,
-  deployment: string,
-): "podmanDisabled" | "agentTooOld" | null {
-  const { enabled = true, schema = DESIRED_ENTRY_SCHEMA } = device.status?.workloads ?? {};
-  if (!enabled) return "podmanDisabled";
-  const spec = will.deployments.get(deployment)?.spec;
-  return spec !== undefined && schema < entrySchemaOf(spec.podmanV0) ? "agentTooOld" : null;
 }

@@ -6,7 +6,7 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, deployment, release } from "../../testing/samples/operator_samples.ts";
 import type { InputOf, ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
-import type { FleetState } from "./impact.ts";
+import type { FleetState } from "./plan.ts";
 import { previewApply, renderPreview } from "./preview.ts";
 
 function device(name: string, groups: string[], status: Partial<DeviceStatus> | null = {}): Device {

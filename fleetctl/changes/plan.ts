@@ -10,6 +10,7 @@ import { type FieldChange, fieldChanges } from "../../fleet/display/field_change
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceInput, ResourceOf } from "../../fleet/resource_store.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 
@@ -77,7 +78,9 @@ export function inWriteOrder<T extends Pick<ManifestInput, "kind" | "labels" | "
     if (input.kind === "Device") return Number(isCanary(input));
     return "priority" in input.spec ? input.spec.priority : 0;
   };
-  return inputs.toSorted((a, b) => RESOURCE_KINDS.indexOf(a.kind) - RESOURCE_KINDS.indexOf(b.kind) || rank(b) - rank(a));
+  return inputs.toSorted((a, b) =>
+    RESOURCE_KINDS.indexOf(a.kind) - RESOURCE_KINDS.indexOf(b.kind) || rank(b) - rank(a)
+  );
 }
 
 export function conflictError(verb: string, kind: ResourceKind, name: string, why: string): FleetError {
@@ -86,4 +89,26 @@ export function conflictError(verb: string, kind: ResourceKind, name: string, wh
 
 export function byName<R extends ResourceOf[ResourceKind]>(resources: readonly R[]): Map<string, R> {
   return new Map(resources.map((resource) => [resource.metadata.name, resource]));
+}
+
+/** Resources of any kind. */
+export type FleetState = readonly ResourceOf[ResourceKind][];
+
+export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): ResourceOf[K][] {
+  return fleet.filter((resource): resource is ResourceOf[K] => resource.kind === kind);
+}
+
+export function keyOf({ kind, metadata }: FleetState[number]): string {
+  return qualifiedName(kind, metadata.name);
+}
+
+/** Whether the spec or the labels differ. */
+export function isEdited(before: FleetState[number] | undefined, after: FleetState[number]): boolean {
+  if (before === after) return false;
+  return !sameJson(before?.spec, after.spec) || !sameJson(before?.metadata.labels, after.metadata.labels);
+}
+
+/** The metadata that the store would give a resource with this spec. */
+export function withGeneration({ metadata, spec }: FleetState[number], next: unknown): StoredMetadata {
+  return sameJson(spec, next) ? metadata : { ...metadata, generation: metadata.generation + 1 };
 }

@@ -7,7 +7,6 @@ import type { AgentRelease, ReleaseArtifact } from "../../contracts/agent_releas
 import { defined } from "../../contracts/defined.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
-import { ROLLOUT_CANARIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { type FieldChange, fieldChangeText } from "../../fleet/display/field_changes.ts";
 import { counted, joined } from "../../fleet/display/format.ts";
@@ -21,12 +20,11 @@ import {
   type DeviceImpact,
   type FleetImpact,
   fleetImpact,
-  type FleetState,
   GROUPS_FROM,
-  ofKind,
   type ReleaseImpact,
 } from "./impact.ts";
-import { type ApplyResult, conflictError, planApply } from "./plan.ts";
+import { type ApplyResult, byName, conflictError, type FleetState, ofKind, planApply, withGeneration } from "./plan.ts";
+import { type RolloutSources, startLines, whyStopped } from "./rollout_preview.ts";
 import {
   earlyFailure,
   previewRun,
@@ -45,7 +43,10 @@ export const GROUPS_CAVEAT = `(based on ${GROUPS_FROM})`;
 export const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
 
 /** @throws {FleetError} `E_CONFLICT` wherever a real `apply` would */
-export function previewApply(inputs: readonly ManifestInput[], before: FleetState, nowMs = Date.now()) {
+export function planAll(
+  inputs: readonly ManifestInput[],
+  before: FleetState,
+): { results: ApplyResult[]; after: FleetState } {
   const releases = ofKind(before, "AgentRelease");
   refuseRebuiltVersions(newBinaries(inputs, releases), releases, ofKind(before, "Device"));
   const resources = new Map(before.map((resource) => [qualifiedName(resource.kind, resource.metadata.name), resource]));
@@ -53,21 +54,32 @@ export function previewApply(inputs: readonly ManifestInput[], before: FleetStat
     const key = qualifiedName(input.kind, input.name);
     const stored = resources.get(key) ?? null;
     const { wanted: { name, labels, spec }, result } = planApply(input, stored);
-    const metadata = { ...(stored?.metadata ?? PLACEHOLDER_METADATA), name, labels };
+    const metadata = { ...(stored ? withGeneration(stored, spec) : PLACEHOLDER_METADATA), name, labels };
     // The compiler cannot see that kind and spec belong together.
     resources.set(key, { ...stored, apiVersion: API_VERSION, kind: input.kind, metadata, spec } as FleetState[number]);
     return result;
   });
-  const after = [...resources.values()];
+  return { results, after: [...resources.values()] };
+}
+
+/** @throws {FleetError} as {@link planAll} */
+export function previewApply(
+  inputs: readonly ManifestInput[],
+  before: FleetState,
+  nowMs = Date.now(),
+  sources?: RolloutSources,
+) {
+  const { after, results } = planAll(inputs, before);
   const tasks = inputs.flatMap((input, index): TaskImpact[] => {
     if (input.kind !== "TaskRun" || results[index]?.action !== "created") return [];
     return [{ task: input.name, ...previewRun(input.spec, ofKind(after, "Device"), nowMs) }];
   });
+  const allSchedules = byName(ofKind(after, "TaskSchedule"));
   const schedules = inputs.flatMap(({ kind, name }) => {
-    const applied = resources.get(qualifiedName(kind, name));
-    return applied?.kind === "TaskSchedule" ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
+    const applied = kind === "TaskSchedule" && allSchedules.get(name);
+    return applied ? [previewSchedule(applied, ofKind(after, "Device"), nowMs)] : [];
   });
-  return { results, impact: fleetImpact(before, after, inputs, nowMs), tasks, schedules };
+  return { results, impact: fleetImpact(before, after, inputs, nowMs, sources), tasks, schedules };
 }
 
 export function renderPreview(
@@ -79,21 +91,60 @@ export function renderPreview(
 ): string {
   const effects = new Map<string, string>();
   const add = (kind: ResourceKind, name: string, text: string) => effects.set(qualifiedName(kind, name), text);
-  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one, paint)));
+  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one)));
   for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentedLines(deploymentLines(one)));
   for (const one of impact.devices) add("Device", one.device, indentedLines(deviceLines(one)));
   for (const one of tasks) add("TaskRun", one.task, renderTaskPreview(one, paint));
   for (const one of schedules) add("TaskSchedule", one.schedule, renderTaskPreview(one, paint));
+  const starts = new Map(impact.rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
   const parts = results.map(({ kind, name, action, changes }) => {
     const resource = qualifiedName(kind, name);
     const diff = indentedLines(changes.map((change) => changeLine(change, paint)));
-    return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}`;
+    const start = starts.get(resource);
+    starts.delete(resource);
+    const order = indentedLines(startLines(start ? [start] : [], paint, resource));
+    return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}${order}`;
   });
+  // Those that the devices in the manifests join.
+  parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const total = impactText(impact, new Set(viable.flatMap(({ devices }) => devices)).size);
   return `${parts.join("")}nothing was changed; applying this would ${total}${
     schedules.length > 0 ? " now" : ""
   } ${GROUPS_CAVEAT}\n`;
+}
+
+/** By qualified name, for the itemized resources. One that all its targets run already needs no explanation. */
+export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
+  const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
+  const reasons = new Map<string, string>();
+  const explain = (key: string, targets: number, obstacles: string | false | undefined) => {
+    const start = starts.get(key);
+    const why = targets === 0 ? "it targets no device" : (start?.waiting ? whyStopped(start) : undefined) ?? obstacles;
+    if (why) reasons.set(key, why);
+  };
+  for (const { others, release, targets, tied, wouldUpgrade } of releases) {
+    const key = qualifiedName("AgentRelease", release);
+    const { UpToDate: _current, Upgrading: upgrading, ...rest } = others;
+    const obstacles = reasonCounts(rest);
+    explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && `no target can upgrade (${obstacles})`);
+    if (targets === 0 && tied > 0) reasons.set(key, "another release of the same priority matches its devices");
+  }
+  for (const { agentTooOld, deployment, podmanDisabled, targets } of deployments) {
+    const obstacles =
+      `no target can run it (${podmanDisabled} with Podman disabled, ${agentTooOld} with too old an agent)`;
+    explain(
+      qualifiedName("FleetDeployment", deployment),
+      targets,
+      agentTooOld + podmanDisabled === targets && obstacles,
+    );
+  }
+  return reasons;
+}
+
+/** `1 NoArtifact, 2 UpToDate` */
+function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
+  return joined(Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`));
 }
 
 /** Completes the sentence "This would …". */
@@ -113,30 +164,16 @@ export function impactText(
   return joined(effects, " and ") ?? "start no upgrades and change no containers";
 }
 
-function changeLine(change: FieldChange, paint: Paint): string {
+export function changeLine(change: FieldChange, paint: Paint): string {
   const tone = change.from === undefined ? "good" : change.to === undefined ? "bad" : "busy";
   return paint(bounded(printable(fieldChangeText(change)), FIELD_CHANGE_MAX_CHARS), tone);
 }
 
-function canariesLine({ canaries, canariesOnline, rollout }: ReleaseImpact, paint: Paint): string {
-  if (rollout?.hold !== undefined) return paint(`HELD: ${printable(rollout.hold.message)}`, "bad");
-  if (rollout?.openedAt !== undefined) return paint("NO CANARIES: this rollout is already open to every target", "bad");
-  if (rollout !== undefined) return `canaries: ${rollout.canariesPassed} of ${rollout.canaries} have passed`;
-  if (canaries === 0) return paint("NO CANARIES: no target is labeled canary=true, so all may upgrade at once", "bad");
-  if (canariesOnline === 0) return paint("NO CANARY IS ONLINE: the release would be held until one is", "bad");
-  const chosen = Math.min(canariesOnline, ROLLOUT_CANARIES_MAX);
-  return paint(
-    `canaries: ${chosen} of ${canaries} would go first, and the other targets once they have passed`,
-    "good",
-  );
-}
-
-function* releaseLines(impact: ReleaseImpact, paint: Paint): Iterable<string> {
+function* releaseLines(impact: ReleaseImpact): Iterable<string> {
   const { targets, wouldUpgrade, others, gained, lost, tied } = impact;
-  const reasons = Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`);
-  const rest = reasons.length === 0 ? "" : `; would not: ${reasons.join(", ")}`;
+  const reasons = reasonCounts(others);
+  const rest = reasons === undefined ? "" : `; would not: ${reasons}`;
   yield `targets ${counted(targets, "device")}: ${wouldUpgrade} would upgrade${rest}`;
-  if (wouldUpgrade > 0) yield canariesLine(impact, paint);
   if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
   if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
   if (tied > 0) yield `${counted(tied, "device")} would also match a release of the same priority, and install neither`;

@@ -17,6 +17,7 @@ const NO_IMPACT: FleetImpact = {
   releases: [],
   deployments: [],
   devices: [],
+  rollouts: [],
   newAttempts: 0,
   workloadsChanged: 0,
 };

@@ -11,8 +11,9 @@ import { API_VERSION } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
-import { continuedRollout, type FleetState, obstacle, ofKind, type Outlook, outlookIn } from "./impact.ts";
-import { byName } from "./plan.ts";
+import { continuedRollout } from "../../fleet/kinds/staged.ts";
+import { obstacle, type Outlook, outlookIn } from "./outlook.ts";
+import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
 
 export interface Takeover {

@@ -16,7 +16,7 @@ import { indentedLines } from "../render/description.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import type { ChangeOptions } from "./confirm.ts";
-import { type FleetState, ofKind } from "./impact.ts";
+import { type FleetState, ofKind } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";

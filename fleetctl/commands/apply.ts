@@ -4,10 +4,11 @@
  * @module
  */
 import type { Command } from "commander";
-import { FleetError } from "../../contracts/errors.ts";
+import { FleetError, isFleetError } from "../../contracts/errors.ts";
 import { API_VERSION, RESOURCE_KINDS } from "../../contracts/resource.ts";
 import { counted, joined, withDetail } from "../../fleet/display/format.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
+import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { UnreadableResource } from "../../fleet/resource_store.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { getOrSalvage } from "../../fleet/stores/unreadable.ts";
@@ -15,8 +16,9 @@ import { HOLD_MAX_S } from "../../lib/hold_options.ts";
 import { printable, printableJson } from "../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
-import { type ApplyResult, inWriteOrder, planApply } from "../changes/plan.ts";
-import { newBinaries, previewApply, refuseRebuiltVersions, renderPreview } from "../changes/preview.ts";
+import { type ApplyResult, type FleetState, inWriteOrder, planApply } from "../changes/plan.ts";
+import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
+import { readRolloutSources } from "../changes/rollout_preview.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
@@ -90,9 +92,10 @@ export async function applyCommand(request: ApplyRequest, context: CommandContex
   await refuseLongHolds(request.inputs, context);
   if (request.dryRun) await printPreview(request, context);
   else {
-    await checkVersions(request, context);
+    const stopped = await checkRollouts(request, context);
     await confirmNewTasks(request, context);
     await applyAll(request, context);
+    for (const [name, why] of stopped) await note(context.terminal, `${name}: nothing will start: ${why}`);
   }
   return EXIT.ok;
 }
@@ -130,7 +133,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
     return stored && planApply(input, stored);
   });
   const wanted = inputs.map((input, index) => ({ ...input, ...mended[index]?.wanted }) as ManifestInput);
-  const { impact, tasks, schedules, ...preview } = previewApply(wanted, before, context.fleet.nowMs());
+  const { impact, tasks, schedules, ...preview } = await predictApply(wanted, before, context);
   const results = preview.results.map((result, index) => mended[index]?.result ?? result);
   if (output === "json") {
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
@@ -138,12 +141,40 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
   for (const result of results) await printWarnings(result, terminal);
 }
 
-async function checkVersions({ inputs }: ApplyRequest, { fleet: { store }, terminal }: CommandContext): Promise<void> {
-  if (!inputs.some(({ kind }) => kind === "AgentRelease")) return;
-  const releases = await store.list("AgentRelease");
-  const changed = newBinaries(inputs, releases);
-  if (changed.length === 0) return;
-  refuseRebuiltVersions(changed, releases, await withProgress(terminal, "reading devices", () => store.list("Device")));
+async function predictApply(inputs: readonly ManifestInput[], before: FleetState, { fleet }: CommandContext) {
+  const named = inputs.filter(isStagedInput).map(({ kind, name }) => qualifiedName(kind, name));
+  const sources = await readRolloutSources(fleet, { before, after: planAll(inputs, before).after }, named);
+  return previewApply(inputs, before, fleet.nowMs(), sources);
+}
+
+function isStagedInput({ kind }: ManifestInput): boolean {
+  return kind in STAGED;
+}
+
+/**
+ * Finds the releases and deployments for which nothing will start. It reads the devices only if one of them changes.
+ *
+ * @returns The reasons by qualified name
+ * @throws {FleetError} `E_CONFLICT` wherever the dry run would, as for a version that has another binary already
+ */
+async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext): Promise<Map<string, string>> {
+  const staged = inputs.filter(isStagedInput);
+  const stored = await readFleet([...new Set(staged.map(({ kind }) => kind))], context, () => {});
+  const mayBeStopped = planAll(staged, stored).after.filter(isStaged).some((resource) =>
+    staged.some(({ kind, name }) => kind === resource.kind && name === resource.metadata.name) &&
+    (resource.spec.paused || resource.status?.rollout?.hold ||
+      resource.status?.observedGeneration !== resource.metadata.generation)
+  );
+  if (!mayBeStopped) return new Map();
+  const devices = await readFleet(["Device"], context, () => {}).catch((error) => {
+    // A pipeline's role may cover deployments alone. A release is checked against the devices, and needs them.
+    if (isFleetError(error, "E_STORE_AUTH") && !staged.some(({ kind }) => kind === "AgentRelease")) return undefined;
+    throw error;
+  });
+  if (devices === undefined) return new Map();
+  const before = [...devices, ...stored];
+  const relevant = inputs.filter((input) => input.kind === "Device" || isStagedInput(input));
+  return whyNothingStarts((await predictApply(relevant, before, context)).impact);
 }
 
 async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * `fleetctl deployment devices`
+ * `fleetctl deployment`
  *
  * @module
  */
@@ -17,17 +17,29 @@ import { EXIT, type ExitCode } from "../errors.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
 import { isSelected, notFound, printTargets } from "./listing.ts";
+import { addRolloutCommands } from "./rollout.ts";
 
 const HELP = `
+Examples:
+  fleetctl deployment status web
+  fleetctl deployment pause web
+  fleetctl deployment undo web --dry-run  show which devices would go back to the last good workload
+  fleetctl deployment devices web --phase failed`;
+
+const DEVICES_HELP = `
 Examples:
   fleetctl deployment devices web                 all devices that should run it
   fleetctl deployment devices web --phase failed  devices that cannot, with their errors
   fleetctl deployment devices web --phase pending -o name | xargs fleetctl describe`;
 
 export function addDeployment(root: Command, runner: CommandRunner): void {
-  const deployment = root.command("deployment").description("list a deployment's devices").addHelpText("after", HELP);
+  const deployment = root.command("deployment").description("follow, pause, retry or undo a deployment").addHelpText(
+    "after",
+    HELP,
+  );
+  addRolloutCommands(deployment, "FleetDeployment", runner);
   addDevicesCommand(deployment, "FleetDeployment", DEPLOYMENT_PHASE_NAMES)
-    .addHelpText("after", HELP)
+    .addHelpText("after", DEVICES_HELP)
     .action((name: string, options: DevicesOptions) =>
       runner.connected(deploymentDevicesCommand, { ...options, name })
     );

@@ -1,11 +1,13 @@
 /**
- * `fleetctl release history` and `fleetctl schedule history`
+ * `fleetctl release history`, `deployment history` and `schedule history`
  *
  * @module
  */
 import type { Command } from "commander";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { History } from "../../fleet/fleet_access.ts";
+import { STAGED } from "../../fleet/kinds/staged.ts";
+import type { StagedKind } from "../../fleet/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
@@ -20,20 +22,22 @@ import { notFound } from "./listing.ts";
 
 type HistoryOptions = OutputOptions & { readonly name: string };
 
-const RELEASE_HELP = `
-Records are kept for a year, even if the release is deleted. The author of a change is
+export function addRolloutHistory(parent: Command, kind: StagedKind, runner: CommandRunner): void {
+  const { exampleName, noun } = STAGED[kind];
+  const help = `
+Records are kept for a year, even if the ${noun} is deleted. The author of a change is
 FLEETCTL_AUTHOR, or else USER, in the environment of the fleetctl that made it.
 
 Examples:
-  fleetctl release history agent-1-5
-  fleetctl release history agent-1-5 -o json  include each spec and progress curve`;
-
-export function addReleaseHistory(release: Command, runner: CommandRunner): void {
-  release.command("history").description("show who changed a release, and how each rollout went")
-    .argument("<name>", "release name", (name) => checkedName(release, "AgentRelease", name))
+  fleetctl ${noun} history ${exampleName}
+  fleetctl ${noun} history ${exampleName} -o json  include each spec and progress curve`;
+  parent.command("history").description(`show who changed a ${noun}, and how each rollout went`)
+    .argument("<name>", `${noun} name`, (name) => checkedName(parent, kind, name))
     .addOption(outputOption(["table", "json"]))
-    .addHelpText("after", RELEASE_HELP)
-    .action((name: string, options: OutputOptions) => runner.connected(releaseHistoryCommand, { ...options, name }));
+    .addHelpText("after", help)
+    .action((name: string, options: OutputOptions) =>
+      runner.connected(rolloutHistoryCommand, { ...options, kind, name })
+    );
 }
 
 export function addScheduleHistory(schedule: Command, runner: CommandRunner): void {
@@ -44,15 +48,18 @@ export function addScheduleHistory(schedule: Command, runner: CommandRunner): vo
     .action((name: string, options: OutputOptions) => runner.connected(scheduleHistoryCommand, { ...options, name }));
 }
 
-async function releaseHistoryCommand(
-  { name, output }: HistoryOptions,
+async function rolloutHistoryCommand(
+  { kind, name, output }: HistoryOptions & { readonly kind: StagedKind },
   context: CommandContext,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
-  const [changes, rollouts] = await Promise.all([fleet.releaseChanges(name), fleet.rollouts(name)]);
-  const exitCode = await checkRecords("AgentRelease", name, [changes, rollouts], context);
+  const [changes, rollouts] = await Promise.all([
+    STAGED[kind].changes(fleet, name),
+    STAGED[kind].rollouts(fleet, name),
+  ]);
+  const exitCode = await checkRecords(kind, name, [changes, rollouts], context);
   if (exitCode !== EXIT.ok) return exitCode;
-  const data = { release: name, changes: explainChanges(changes.found), rollouts: rollouts.found };
+  const data = { [STAGED[kind].noun]: name, changes: explainChanges(changes.found), rollouts: rollouts.found };
   const blocks = [changesSection(data.changes, fleet.nowMs()), rolloutsSection(data.rollouts, fleet.nowMs())];
   if (output === "json") await terminal.out(printableJson(data));
   else await terminal.out(renderDescription({ data, blocks, advice: [] }, terminal.paint).trimStart());

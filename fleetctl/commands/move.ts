@@ -19,6 +19,11 @@ import { IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
 import { watchResources } from "../../fleet/stores/store_source.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { printableJsonLine } from "../../lib/printable.ts";
+import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
+import { type FleetState, inWriteOrder } from "../changes/plan.ts";
+import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
+import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
+import { retryOverwrite, writeOnce } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import {
   exportedItem,
@@ -30,14 +35,8 @@ import {
 } from "../manifest/export_file.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { type ChangeOptions, readFleet } from "../changes/confirm.ts";
-import type { FleetState } from "../changes/impact.ts";
-import { inWriteOrder } from "../changes/plan.ts";
-import { PLACEHOLDER_METADATA } from "../changes/preview.ts";
-import { deletedDeployments, previewTakeover, reviewTakeover } from "../changes/takeover_review.ts";
-import { retryOverwrite, writeOnce } from "../changes/write.ts";
-import { deleteResource } from "./delete.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { deleteResource } from "./delete.ts";
 
 /** Devices that `fleetctl import` writes at once. An API server lets a person have about 50 requests in flight. */
 const IMPORT_CONCURRENCY = 16;

@@ -9,12 +9,11 @@ import { ReleaseCounts, TARGET_STATES } from "../../fleet/releases/release_count
 import { rolloutIdentity } from "../../fleet/releases/rollout.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceStore } from "../../fleet/resource_store.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
-import { bytesOf } from "../../testing/bytes.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { EXIT } from "../errors.ts";
-import { changeRelease } from "./release.ts";
+import { changeRollout } from "./rollout.ts";
 
 /** A store in which somebody else does something before each change, a number of times. */
 function contended(store: ResourceStore, times: number, meanwhile: () => Promise<unknown>): ResourceStore {
@@ -42,46 +41,49 @@ async function writeStatus(store: ResourceStore, targets: number): Promise<void>
   );
 }
 
-Deno.test("changeRelease() retries while the operator writes status, up to a limit", async () => {
+Deno.test("changeRollout() retries while the operator writes status, up to a limit", async () => {
   const { store, release } = await withRelease();
   let targets = 0;
   const busy = (times: number) => contended(store, times, () => writeStatus(store, ++targets));
-  assertEquals((await changeRelease(busy(CONFLICT_RETRIES_MAX), "r", "pause")).kind, "changed");
+  assertEquals((await changeRollout(busy(CONFLICT_RETRIES_MAX), "AgentRelease", "r", "pause"))?.changed, true);
   assertEquals((await release())?.spec.paused, true);
-  const error = await assertRejects(() => changeRelease(busy(CONFLICT_RETRIES_MAX + 1), "r", "resume"), FleetError);
+  const error = await assertRejects(
+    () => changeRollout(busy(CONFLICT_RETRIES_MAX + 1), "AgentRelease", "r", "resume"),
+    FleetError,
+  );
   assertEquals(error.code, "E_CONFLICT");
   assertEquals((await release())?.spec.paused, true);
 });
 
-Deno.test("changeRelease() keeps what somebody else changed in the spec meanwhile", async () => {
+Deno.test("changeRollout() keeps what somebody else changed in the spec meanwhile", async () => {
   const { store, release } = await withRelease();
-  const other = contended(store, 1, () => changeRelease(store, "r", "pause"));
-  await changeRelease(other, "r", "retry");
+  const other = contended(store, 1, () => changeRollout(store, "AgentRelease", "r", "pause"));
+  await changeRollout(other, "AgentRelease", "r", "retry");
   const spec = (await release())?.spec;
   assertEquals([spec?.paused, spec?.revision], [true, 2]);
 });
 
-Deno.test("changeRelease() raises the revision once for two retries at once", async () => {
+Deno.test("changeRollout() raises the revision once for two retries at once", async () => {
   const { store, release } = await withRelease();
-  const other = contended(store, 1, () => changeRelease(store, "r", "retry"));
-  assertEquals((await changeRelease(other, "r", "retry")).kind, "unchanged");
+  const other = contended(store, 1, () => changeRollout(store, "AgentRelease", "r", "retry"));
+  assertEquals((await changeRollout(other, "AgentRelease", "r", "retry"))?.changed, false);
   assertEquals((await release())?.spec.revision, 2);
 });
 
-Deno.test("changeRelease() reports a missing or concurrently deleted release", async () => {
+Deno.test("changeRollout() reports a missing or concurrently deleted release", async () => {
   const { store } = await withRelease();
-  assertEquals(await changeRelease(store, "nobody", "pause"), { kind: "missing" });
+  assertEquals(await changeRollout(store, "AgentRelease", "nobody", "pause"), null);
   const gone = contended(store, 1, () => store.delete("AgentRelease", "r"));
-  assertEquals(await changeRelease(gone, "r", "pause"), { kind: "missing" });
+  assertEquals(await changeRollout(gone, "AgentRelease", "r", "pause"), null);
 });
 
-Deno.test("changeRelease() retries once, whether or not an unanswered write happened", async () => {
+Deno.test("changeRollout() retries once, whether or not an unanswered write happened", async () => {
   for (const lost of ["applied", "not-applied"] as const) {
     for (const change of ["retry", "pause"] as const) {
       const { store, release, bus } = await withRelease();
       bus.loseNextAnswer = lost;
-      const changed = await changeRelease(store, "r", change);
-      assertEquals(changed.kind, "changed", `${lost}, ${change}`);
+      const changed = await changeRollout(store, "AgentRelease", "r", change);
+      assertEquals(changed?.changed, true, `${lost}, ${change}`);
       const spec = (await release())?.spec;
       assertEquals([spec?.revision, spec?.paused], change === "retry" ? [2, false] : [1, true], lost);
     }
@@ -231,19 +233,4 @@ Deno.test("release proceed acknowledges the hold, which resume and a dry run do 
 
 Deno.test("release retry says that it ends a hold, even if no device has failed", async () => {
   assertStringIncludes((await runLine(await heldFleet(), `release retry ${NAME}`)).err, "canaries are chosen again");
-});
-
-Deno.test("a dry run says which devices would go first", async () => {
-  const fleet = await heldFleet();
-  const preview = async (version: string) => {
-    const manifest = { ...release({ name: NAME, version }), metadata: { name: NAME } };
-    return (await runLine(fleet, "apply -f - --dry-run", { readInput: () => Promise.resolve(bytesOf(manifest)) })).out;
-  };
-  await fleet.device("d1", ["edge"], sampleDeviceStatus());
-  assertStringIncludes(await preview("1.1.0"), `HELD: ${HOLD.message}`);
-  assertStringIncludes(await preview("1.2.0"), "NO CANARIES: no target is labeled");
-  await fleet.device("c1", ["edge"], sampleDeviceStatus({ liveness: "Stale" }), { canary: "true" });
-  assertStringIncludes(await preview("1.2.0"), "NO CANARY IS ONLINE");
-  await fleet.device("c2", ["edge"], sampleDeviceStatus(), { canary: "true" });
-  assertStringIncludes(await preview("1.2.0"), "canaries: 1 of 2 would go first");
 });

@@ -1,0 +1,93 @@
+/**
+ * What differs between the two kinds that are rolled out, for the commands and pages that serve both.
+ *
+ * @module
+ */
+import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
+import { workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
+import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
+import type { RolloutStatus } from "../../contracts/rollout.ts";
+import { deploymentProgress, describeDeploymentProgress, workloadText } from "../deployments/kind.ts";
+import type { FleetAccess, History } from "../fleet_access.ts";
+import type { Description } from "../kind.ts";
+import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
+import { rolloutIdentity } from "../releases/rollout.ts";
+import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
+import type { Progress, StagedNoun } from "../rollout/advice.ts";
+
+/** The part of a spec that devices run, and that an undo puts back. */
+export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
+
+interface StagedDefinition {
+  readonly noun: StagedNoun;
+  /** What it rolls out, and what that is on one device. */
+  readonly contentNoun: "version" | "workload";
+  readonly attemptNoun: "upgrade" | "change";
+  /** For help texts. */
+  readonly exampleName: string;
+  rollouts(fleet: FleetAccess, name?: string): Promise<History<RolloutHistoryRecord>>;
+  changes(fleet: FleetAccess, name: string): Promise<History<ChangeRecord<StagedResource["spec"]>>>;
+}
+
+export const STAGED: Readonly<Record<StagedKind, StagedDefinition>> = {
+  AgentRelease: {
+    noun: "release",
+    contentNoun: "version",
+    attemptNoun: "upgrade",
+    exampleName: "agent-1-5",
+    rollouts: (fleet, name) => fleet.rollouts(name),
+    changes: (fleet, name) => fleet.releaseChanges(name),
+  },
+  FleetDeployment: {
+    noun: "deployment",
+    contentNoun: "workload",
+    attemptNoun: "change",
+    exampleName: "web",
+    rollouts: (fleet, name) => fleet.deploymentRollouts(name),
+    changes: (fleet, name) => fleet.deploymentChanges(name),
+  },
+};
+
+export function isStaged(resource: ResourceOf[keyof ResourceOf]): resource is StagedResource {
+  return resource.kind in STAGED;
+}
+
+export function contentOf(spec: Content): Content {
+  return "version" in spec ? { version: spec.version, artifacts: spec.artifacts } : { podmanV0: spec.podmanV0 };
+}
+
+/** As in the history's records. */
+export function versionOf(content: Content): string {
+  return "version" in content ? content.version : workloadVersion(content.podmanV0);
+}
+
+export function contentText(content: Content): string {
+  return "version" in content ? `version ${content.version}` : `workload ${workloadText(content.podmanV0)}`;
+}
+
+function identityOf({ spec }: StagedResource): string {
+  return "version" in spec ? rolloutIdentity(spec) : workloadIdentity(spec);
+}
+
+/** The status's rollout, unless the spec starts another. */
+export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
+  const rollout = resource?.status?.rollout;
+  return resource && rollout?.identity === identityOf(resource) && rollout.rule !== "Undecided" ? rollout : undefined;
+}
+
+export function progressOf(resource: StagedResource): { progress: Progress; description: Description } {
+  return resource.kind === "AgentRelease"
+    ? { progress: releaseProgress(resource), description: describeReleaseProgress(resource) }
+    : { progress: deploymentProgress(resource), description: describeDeploymentProgress(resource) };
+}
+
+/** Numbers of targets. Those that are `waiting` have not been given the change. */
+export function targetCounts({ status }: StagedResource): Record<"waiting" | "running" | "failed", number> {
+  if (status === undefined) return { waiting: 0, running: 0, failed: 0 };
+  if ("current" in status) {
+    return { waiting: pendingCount(status), running: status.upgrading, failed: status.failed + status.rolledBack };
+  }
+  const { failed, pending, waiting = 0 } = status;
+  return { waiting, running: pending - waiting, failed };
+}

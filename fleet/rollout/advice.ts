@@ -1,0 +1,98 @@
+/**
+ * What releases and deployments show and advise about their rollouts, in the same words.
+ *
+ * @module
+ */
+import type { HoldReason, RolloutHold, RolloutStatus } from "../../contracts/rollout.ts";
+import { shell } from "../../lib/shell_command.ts";
+import type { Advice, Field } from "../display/blocks.ts";
+import type { RolloutSettings } from "./rollout.ts";
+import { waveText } from "./waves.ts";
+
+/** Also the command under which `fleetctl` steers such a resource. */
+export type StagedNoun = "release" | "deployment";
+
+/** For pipelines. `blocked` means that it will not reach every target unless somebody acts. */
+export type Progress = "done" | "blocked" | "unfinished";
+
+export function rolloutFields(
+  { maxInFlight, soakSeconds }: RolloutSettings,
+  rollout: RolloutStatus | undefined,
+): Field[] {
+  const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
+  const soak = `soak: ${soakSeconds === undefined ? "two heartbeats" : `${soakSeconds} s`}`;
+  const texts = {
+    Undecided: "not chosen yet",
+    CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
+    AllAtOnce: rollout?.waves === undefined ? "none" : `none, so the first wave stands in (${soak})`,
+    Unguarded: "none, and no brake: an earlier operator began this rollout",
+  };
+  return [
+    ["Canaries", rule && texts[rule]],
+    ...waves.map((wave): Field => ["Progress", waveText(wave)]),
+    ["Max in flight", maxInFlight?.toString()],
+  ];
+}
+
+export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
+  return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
+}
+
+export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | undefined): Advice[] {
+  if (hold === undefined) return [];
+  const command = (verb: string) => shell`fleetctl ${noun} ${verb} ${name}`;
+  const look = `find the cause: ${shell`fleetctl describe device ${hold.device ?? "NAME"}`}`;
+  const errors = `see the errors: ${command("devices")}`;
+  const undo = `apply a fix, or go back: ${command("undo")}`;
+  const retry = `or try this one again: ${command("retry")}`;
+  const byItself = `and the ${noun} continues by itself`;
+  const steps: Readonly<Record<string, string[]>> = {
+    CanaryFailed: [look, undo, retry],
+    CanaryRestarted: [
+      noun === "release" ? `on ${hold.device}, see why the agent ended: journalctl -u fleet-agent` : look,
+      undo,
+      retry,
+    ],
+    CanaryIncapable: [look, `fix it, ${byItself}`],
+    CanaryWithdrawn: [
+      `restore the device's groups and labels or end its hold, ${byItself}`,
+      `if it is gone for good, choose the canaries again: ${command("retry")}`,
+    ],
+    CanaryDeferred: [look, `fix it, ${byItself}`],
+    CanarySilent: [look, `check its power and network; if they are fine, go back: ${command("undo")}`],
+    NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
+    DevicesSilent: [
+      look,
+      `if they were switched off or lost their network, the ${noun} continues when they return`,
+      undo,
+    ],
+    DevicesRestarting: [look, undo],
+    BrakeApplied: [errors, undo],
+    WaveFailed: [errors, undo, retry],
+  } satisfies Record<HoldReason, string[]>;
+  return [{
+    code: hold.reason,
+    problem: `The ${noun} is held: ${hold.message}`,
+    steps: [...steps[hold.reason] ?? [look, undo], `or accept the risk and continue: ${command("proceed")}`],
+  }];
+}
+
+export function pausedAdvice(noun: StagedNoun, name: string): Advice {
+  return {
+    code: "Paused",
+    problem: `The ${noun} is paused: running ${
+      noun === "release" ? "upgrades" : "changes"
+    } finish, but no new ones start`,
+    steps: [`resume it: ${shell`fleetctl ${noun} resume ${name}`}`],
+  };
+}
+
+type Revised = { readonly revision?: number };
+
+export function revisionWarnings(noun: StagedNoun, { revision = 1 }: Revised, stored: Revised | undefined): string[] {
+  if (revision >= (stored?.revision ?? 1)) return [];
+  return [
+    `spec.revision goes back from ${stored?.revision} to ${revision}, so devices that failed at that revision will ` +
+    `not retry; omit the field to keep the value set by 'fleetctl ${noun} retry'`,
+  ];
+}

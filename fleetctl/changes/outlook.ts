@@ -1,0 +1,119 @@
+/**
+ * What the operator would want on each device, before and after a change, if no rollout held the device back.
+ *
+ * @module
+ */
+import { sameContainers } from "../../contracts/container_content.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { place } from "../../contracts/placement.ts";
+import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
+import {
+  type AttemptDecision,
+  decideAttempt,
+  type DesiredReason,
+  type InfoFacts,
+} from "../../fleet/releases/attempt.ts";
+import { selectRelease } from "../../fleet/releases/desired_release.ts";
+import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
+
+/** What the operator would decide for one device. */
+export interface Outlook {
+  readonly desired: ReturnType<typeof selectRelease>;
+  readonly release: string | undefined;
+  readonly reason: DesiredReason;
+  /** The version of the attempt that it would write, if any. */
+  readonly upgradeTo: string | undefined;
+  readonly deployments: ReadonlyMap<string, FleetDeployment>;
+}
+
+export interface DeviceChange {
+  readonly device: Device;
+  /** Whether the change is to its own resource. */
+  readonly isEdited: boolean;
+  /** Undefined for a new device. */
+  readonly was: Outlook | undefined;
+  readonly will: Outlook;
+  /** Sorted names. */
+  readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
+}
+
+export function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<DeviceChange> {
+  const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
+  const formerDevices = byName(ofKind(before, "Device"));
+  for (const device of ofKind(after, "Device")) {
+    const former = formerDevices.get(device.metadata.name);
+    const was = former && outlookBefore(former);
+    const will = outlookAfter(device);
+    const deployments = compareDeployments(was?.deployments ?? new Map(), will.deployments);
+    yield { device, isEdited: isEdited(former, device), was, will, deployments };
+  }
+}
+
+export function outlookIn(fleet: FleetState, nowMs: number): (device: Device) => Outlook {
+  const releases = ofKind(fleet, "AgentRelease");
+  const deployments = ofKind(fleet, "FleetDeployment");
+  return (device) => {
+    const subject = { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
+    const desired = selectRelease(releases, subject);
+    const release = desired.kind === "release" ? desired.release : undefined;
+    const { reason, write } = predictAttempt(device, desired, nowMs);
+    return {
+      desired,
+      release: release?.metadata.name,
+      reason,
+      upgradeTo: write === null ? undefined : release?.spec.version,
+      deployments: byName(deployments.filter(({ spec }) => place(spec, subject).placed)),
+    };
+  };
+}
+
+function predictAttempt(device: Device, desired: Outlook["desired"], nowMs: number): AttemptDecision {
+  const { metadata, status } = device;
+  const rolledBack = status?.desiredReason === "RolledBack";
+  return decideAttempt({
+    deviceId: metadata.name,
+    nowMs: 0,
+    info: infoOf(status),
+    // Intents are not read: the operator would replace one that belongs to another release anyway.
+    intent: null,
+    upgrade: status?.upgrade === undefined ? null : { ...status.upgrade, rolledBack, receivedAtMs: 0 },
+    notRetried: status?.notRetried ?? status?.failedIdentities ?? [],
+    quarantined: status?.quarantined ?? false,
+    hasSharedId: status?.sharedIdSince !== undefined,
+    leftAlone: whyLeftAlone(device, nowMs),
+    desired,
+  });
+}
+
+function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
+  const { agentVersion, arch, form, updaterVersion, capabilities = [] } = status ?? {};
+  if (agentVersion === undefined || arch === undefined) return null;
+  if (form !== "compiled" && form !== "script" && form !== "source") return null;
+  const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
+  // Received after the upgrade status, so that the reported version counts as settled.
+  return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
+}
+
+function compareDeployments(before: Outlook["deployments"], after: Outlook["deployments"]) {
+  return {
+    gained: [...after.keys()].filter((name) => !before.has(name)).sort(),
+    lost: [...before.keys()].filter((name) => !after.has(name)).sort(),
+    changed: [...after].flatMap(([name, { spec }]) => {
+      const old = before.get(name)?.spec;
+      return old === undefined || old === spec || sameContainers(old.podmanV0, spec.podmanV0) ? [] : [name];
+    }).sort(),
+  };
+}
+
+/** What would keep the device from acting on a change to this deployment. */
+export function obstacle(
+  { device, will }: Pick<DeviceChange, "device" | "will">,
+  deployment: string,
+): "podmanDisabled" | "agentTooOld" | null {
+  const { enabled = true, schema = DESIRED_ENTRY_SCHEMA } = device.status?.workloads ?? {};
+  if (!enabled) return "podmanDisabled";
+  const spec = will.deployments.get(deployment)?.spec;
+  return spec !== undefined && schema < entrySchemaOf(spec.podmanV0) ? "agentTooOld" : null;
+}

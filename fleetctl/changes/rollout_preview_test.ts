@@ -1,0 +1,119 @@
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { BUCKETS } from "../../contracts/buckets.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { releaseChange } from "../../fleet/releases/rollout.ts";
+import { currentRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { bytesOf } from "../../testing/bytes.ts";
+import {
+  FLEET_NOW_MS,
+  MemoryFleet,
+  sampleDeviceStatus,
+  sampleReleaseStatus,
+} from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { deployment, deviceWith, release } from "../../testing/samples/operator_samples.ts";
+
+/** Twelve devices, d10 to d21. */
+async function openFleet(): Promise<MemoryFleet> {
+  const fleet = await MemoryFleet.open();
+  for (let index = 10; index < 22; index++) await fleet.device(`d${index}`, ["edge"], sampleDeviceStatus());
+  return fleet;
+}
+
+function apply(fleet: MemoryFleet, flags: string, ...resources: { metadata: { name: string; labels?: object } }[]) {
+  const items = resources.map(({ metadata: { labels, name }, ...rest }) => ({ ...rest, metadata: { name, labels } }));
+  return runLine(fleet, `apply -f - ${flags}`, {
+    readInput: () => Promise.resolve(bytesOf({ apiVersion: "v1", kind: "List", items })),
+  });
+}
+
+/** The release r, held by a canary that has been retired since. */
+async function heldFleet(): Promise<MemoryFleet> {
+  const fleet = await openFleet();
+  const hold = { id: "h", reason: "CanaryWithdrawn", device: "c1", message: "canary c1 was retired" };
+  const record: RolloutRecord = {
+    ...currentRollout(releaseChange(release({ name: "r" })), undefined, FLEET_NOW_MS),
+    rule: "CanariesFirst",
+    canaries: 1,
+    members: [{ id: "c1" }],
+    hold,
+  };
+  await fleet.release(
+    "r",
+    {},
+    sampleReleaseStatus({ targets: 12, observedGeneration: 1, rollout: rolloutSummary(record) }),
+  );
+  const releaseUid = (await fleet.store.get("AgentRelease", "r"))?.metadata.uid;
+  await fleet.reportAt(BUCKETS.releaseRollout, "r", { ...record, releaseUid }, 0);
+  return fleet;
+}
+
+const FIRST_TEN = "10 devices (d10, d11, d12, d13, d14 and 5 more)\n  in later waves: 2 devices\n";
+
+for (const sample of [release({ name: "r" })]) {
+  const noun = sample.kind === "AgentRelease" ? "release" : "deployment";
+
+  Deno.test(`the dry run of a ${noun} names its canaries, or else its first wave`, async () => {
+    const fleet = await openFleet();
+    const preview = async () => (await apply(fleet, "--dry-run", sample)).out;
+    assertStringIncludes(await preview(), `no canaries, so the first wave soaks: ${FIRST_TEN}`);
+    await fleet.device("c1", ["edge"], sampleDeviceStatus({ liveness: "Stale" }), { canary: "true" });
+    assertStringIncludes(await preview(), "NOTHING WOULD START: it is held, because every canary is offline");
+    await fleet.device("c2", ["edge"], sampleDeviceStatus(), { canary: "true" });
+    assertStringIncludes(
+      await preview(),
+      "canaries first: 1 device (c2)\n  in later waves, once the canaries have passed: 13 devices\n",
+    );
+  });
+
+  Deno.test(`labeling every target of a ${noun} as a canary still starts only ten`, async () => {
+    const fleet = await openFleet();
+    await apply(fleet, "", sample);
+    const { out } = await runLine(fleet, "label devices --all canary=true --dry-run");
+    assertStringIncludes(out, "/r: canaries first: 10 devices");
+  });
+
+  Deno.test(`apply keeps the pause of a ${noun} and says that nothing will start, and resume says who would`, async () => {
+    const fleet = await openFleet();
+    assertEquals((await apply(fleet, "", sample)).err, "");
+    await runLine(fleet, `${noun} pause r`);
+    const { paused: _paused, ...spec } = sample.spec;
+    const { err } = await apply(fleet, "", { ...sample, spec } as typeof sample);
+    assertStringIncludes(err, `nothing will start: it is paused until you run: fleetctl ${noun} resume r\n`);
+    const { out } = await runLine(fleet, `${noun} resume r --dry-run`);
+    assertStringIncludes(out, "on 12 devices");
+    assertStringIncludes(out, FIRST_TEN);
+  });
+}
+
+Deno.test("retry and proceed preview the first wave once the only canary is gone", async () => {
+  const fleet = await heldFleet();
+  const retry = (await runLine(fleet, "release retry r --dry-run")).out;
+  assertStringIncludes(retry, "would start an upgrade on 12 devices");
+  assertStringIncludes(retry, FIRST_TEN);
+  assertStringIncludes((await runLine(fleet, "release proceed r --dry-run")).out, `first wave: ${FIRST_TEN}`);
+});
+
+Deno.test("apply says why nothing will start", async () => {
+  const said = async (changes: object) => (await apply(await heldFleet(), "", release({ name: "r", ...changes }))).err;
+  assertStringIncludes(await said({ priority: 3 }), "nothing will start: it is held, because canary c1");
+  assertStringIncludes(await said({ allowedGroups: ["egde"] }), "nothing will start: it targets no device");
+  assertStringIncludes(await said({ name: "twin" }), "another release of the same priority");
+  const artifacts = release({ name: "r" }).spec.artifacts.map((one) => ({ ...one, arch: "aarch64" }));
+  assertStringIncludes(await said({ version: "2.0.0", artifacts }), "no target can upgrade (12 NoArtifact)");
+  assertEquals(await said({ version: "2.0.0" }), "");
+});
+
+Deno.test("apply writes canaries, other devices, and then releases by priority, whatever their order", async () => {
+  const { status: _status, ...plain } = deviceWith("plain", sampleDeviceStatus());
+  const canary = { ...plain, metadata: { name: "first", labels: { canary: "true" } } };
+  const inputs = [
+    deployment({ name: "web" }),
+    release({ name: "low" }),
+    release({ name: "high", priority: 1 }),
+    plain,
+    canary,
+  ];
+  const { out } = await apply(await MemoryFleet.open(), "", ...inputs);
+  assertEquals(out.match(/(?<=\/)\w+/g), ["first", "plain", "high", "low", "web"]);
+});

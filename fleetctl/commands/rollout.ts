@@ -1,0 +1,220 @@
+/**
+ * `status`, `pause`, `resume`, `proceed` and `retry`, of `fleetctl release` and `fleetctl deployment`
+ *
+ * @module
+ */
+import type { Command } from "commander";
+import { counted } from "../../fleet/display/format.ts";
+import { qualifiedName } from "../../fleet/kinds/registry.ts";
+import { progressOf, STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
+import type { ResourceStore, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import { printable, printableJson } from "../../lib/printable.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../arguments.ts";
+import {
+  addChangeOptions,
+  type ChangeOptions,
+  confirmChange,
+  predictChange,
+  reviewChange,
+  withSpec,
+} from "../changes/confirm.ts";
+import { conflictError } from "../changes/plan.ts";
+import { startLines } from "../changes/rollout_preview.ts";
+import { changeFields, retryOnConflict, writeOnce } from "../changes/write.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { indentedLines, renderDescription } from "../render/description.ts";
+import { yamlStream } from "../render/output.ts";
+import { note } from "../render/terminal.ts";
+import type { CommandContext, CommandRunner } from "../runner.ts";
+import { addRolloutHistory } from "./history.ts";
+import { notFound } from "./listing.ts";
+import { addUndo } from "./undo.ts";
+
+/** Each change sets one field, so that fields written by a newer version survive. */
+const CHANGES = {
+  pause: { verb: "Pause", fields: () => ({ paused: true }) },
+  resume: { verb: "Resume", fields: () => ({ paused: false }) },
+  retry: { verb: "Retry", fields: (resource: StagedResource) => ({ revision: revisionOf(resource) + 1 }) },
+};
+
+export type RolloutChange = keyof typeof CHANGES;
+
+interface Named {
+  readonly kind: StagedKind;
+  readonly name: string;
+}
+
+export function addRolloutCommands(parent: Command, kind: StagedKind, runner: CommandRunner): void {
+  const { attemptNoun, contentNoun, exampleName, noun } = STAGED[kind];
+  const example = (verb: string) => `  fleetctl ${noun} ${verb} ${exampleName}`;
+  const named = (command: string) =>
+    parent.command(command).argument("<name>", `${noun} name`, (name) => checkedName(parent, kind, name));
+  const descriptions = {
+    pause: `start no more ${attemptNoun}s; running ones finish`,
+    resume: `continue a paused ${noun}`,
+    retry: `try again on devices where the ${noun} failed`,
+  };
+  for (const change of ["pause", "resume", "retry"] as const) {
+    addChangeOptions(parent.command(change)).description(descriptions[change])
+      .argument("<names...>", `${noun} names`)
+      .addHelpText("after", `\nExamples:\n${example(change)} --dry-run  show the effect on devices\n${example(change)}`)
+      .action((given: string[], options: ChangeOptions) =>
+        runner.connected(changeRolloutCommand, { ...options, names: targetOf(parent, noun, given).names, kind, change })
+      );
+  }
+  const statusHelp = `
+Exits with 0 if every target runs the ${contentNoun}, ${EXIT.blocked} if the ${noun} needs attention, and ${EXIT.unfinished} while
+it is rolling out. To wait for the result, use 'fleetctl wait'.
+
+Examples:
+${example("status")}`;
+  named("status").description(`show a ${noun}'s progress; the exit code says whether it is done`)
+    .addOption(outputOption(["table", "json", "yaml"]))
+    .addHelpText("after", statusHelp)
+    .action((name: string, options: OutputOptions) => runner.connected(statusCommand, { ...options, kind, name }));
+  const proceedHelp = `
+It accepts the current hold only: the other canaries and the later waves must still pass, and new
+failures apply the brake again. It retries no failed device, and ends no pause.
+
+Examples:
+${example("proceed")} --dry-run  show what you would accept
+${example("proceed")}`;
+  addChangeOptions(named("proceed")).description(`continue a ${noun} that a canary, a wave or the brake holds`)
+    .addHelpText("after", proceedHelp)
+    .action((name: string, options: ChangeOptions) => runner.connected(proceedCommand, { ...options, kind, name }));
+  addUndo(named("undo"), kind, runner);
+  addRolloutHistory(parent, kind, runner);
+}
+
+function revisionOf({ spec }: StagedResource): number {
+  return spec.revision ?? 1;
+}
+
+export async function changeRolloutCommand(
+  options: ChangeOptions & Target<StagedKind> & { readonly change: RolloutChange },
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const { change, kind, names, dryRun } = options;
+  const { verb, fields } = CHANGES[change];
+  await reviewChange(verb, options, (resource) => withSpec(resource, fields(resource)), context);
+  let exitCode: ExitCode = EXIT.ok;
+  for (const name of new Set(names)) {
+    if (dryRun) {
+      if (await store.get(kind, name) === null) exitCode = await notFound(kind, name, context);
+      continue;
+    }
+    const result = await changeRollout(store, kind, name, change);
+    if (result === null) exitCode = await notFound(kind, name, context);
+    else {
+      await terminal.out(`${qualifiedName(kind, name)} ${resultText(change, result)}\n`);
+      for (const text of consequences(change, result)) await note(terminal, text);
+    }
+  }
+  return exitCode;
+}
+
+interface Outcome {
+  readonly resource: StagedResource;
+  readonly changed: boolean;
+}
+
+/** Returns null if the resource does not exist. */
+export function changeRollout(
+  store: ResourceStore,
+  kind: StagedKind,
+  name: string,
+  change: RolloutChange,
+): Promise<Outcome | null> {
+  let first: StagedResource | undefined;
+  return changeFields(change, store, kind, name, (stored) => {
+    first ??= stored;
+    // A concurrent retry counts as ours: raising the revision twice would repeat a failure twice.
+    const isDone = change === "retry"
+      ? revisionOf(stored) > revisionOf(first)
+      : (stored.spec.paused ?? false) === (change === "pause");
+    return isDone ? null : CHANGES[change].fields(stored);
+  });
+}
+
+function resultText(change: RolloutChange, { changed, resource }: Outcome): string {
+  if (change === "pause") return changed ? "paused" : "unchanged (already paused)";
+  if (change === "resume") return changed ? "resumed" : "unchanged (not paused)";
+  const revision = revisionOf(resource);
+  return changed
+    ? `retried (revision ${revision - 1} -> ${revision})`
+    : `unchanged (someone else just raised its revision to ${revision})`;
+}
+
+function consequences(change: RolloutChange, { changed, resource }: Outcome): string[] {
+  const { kind, metadata: { name }, spec, status } = resource;
+  const { attemptNoun, noun } = STAGED[kind];
+  const isHeld = status?.rollout?.hold !== undefined;
+  if (change === "resume" && isHeld) {
+    return [`the ${noun} is held, which resume does not change; see: ${shell`fleetctl ${noun} status ${name}`}`];
+  }
+  if (!changed || change === "resume") return [];
+  const { failed, running } = targetCounts(resource);
+  if (change === "pause") {
+    return running === 0 ? [] : [`${counted(running, `running ${attemptNoun}`)} will finish; no new ones will start`];
+  }
+  const effects = [
+    ...(failed > 0 ? [`${counted(failed, "device")} will try again`] : []),
+    ...(isHeld ? ["the hold ends, the canaries are chosen again, and the waves start over"] : []),
+  ];
+  return [
+    ...(effects.length > 0 ? effects : ["it has not failed on any device, so there is nothing to retry"]),
+    ...(spec.paused
+      ? [`the ${noun} is paused, so nothing starts until you run: ${shell`fleetctl ${noun} resume ${name}`}`]
+      : []),
+  ];
+}
+
+async function statusCommand(
+  { kind, name, output }: OutputOptions & Named,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const resource = await fleet.store.get(kind, name);
+  if (resource === null) return await notFound(kind, name, context);
+  const { description, progress } = progressOf(resource);
+  const document = { ...description.data, advice: description.advice };
+  if (output === "table") await terminal.out(renderDescription(description, terminal.paint));
+  else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
+  return { done: EXIT.ok, blocked: EXIT.blocked, unfinished: EXIT.unfinished }[progress];
+}
+
+async function proceedCommand(
+  { dryRun, kind, name, yes }: ChangeOptions & Named,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { fleet: { store }, terminal } = context;
+  const report = (text: string, lines: readonly string[] = []) =>
+    terminal.out(`${qualifiedName(kind, name)} ${text}\n${indentedLines(lines)}`).then(() => EXIT.ok);
+  const seen = await store.get(kind, name);
+  if (seen === null) return await notFound(kind, name, context);
+  const resume = shell`fleetctl ${STAGED[kind].noun} resume ${name}`;
+  const paused = seen.spec.paused ? `; it is paused until you run: ${resume}` : "";
+  const hold = seen.status?.rollout?.hold;
+  if (hold === undefined) return await report(`unchanged (not held)${paused}`);
+  const fields = { acknowledgedHold: hold.id };
+  const effect = `to ${counted(targetCounts(seen).waiting, "waiting device")}, although ${printable(hold.message)}`;
+  if (dryRun || (!yes && terminal.canAsk)) {
+    const { rollouts } = await predictChange({ kind, names: [name] }, (one) => withSpec(one, fields), context);
+    const lines = startLines(rollouts, terminal.paint, qualifiedName(kind, name));
+    if (dryRun) return await report(`(dry run) would proceed ${effect}`, lines);
+    await confirmChange(`Proceed ${effect}?`, lines, terminal);
+  }
+  return await retryOnConflict("proceed with", store, kind, name, async (stored): Promise<ExitCode | "retry"> => {
+    if (stored === null) return await notFound(kind, name, context);
+    if (stored.spec.acknowledgedHold !== hold.id) {
+      if (stored.status?.rollout?.hold?.id !== hold.id) {
+        throw conflictError("proceed with", kind, name, "its hold has changed");
+      }
+      const written = await writeOnce(() => store.changeSpec(kind, name, fields, stored.metadata.resourceVersion));
+      if (written === "unknown" || !written.ok) return "retry";
+    }
+    return await report(`proceeds ${effect}${paused}`);
+  });
+}
