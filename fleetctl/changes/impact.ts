@@ -4,10 +4,7 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
-import type { Device } from "../../contracts/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";

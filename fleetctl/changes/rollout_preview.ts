@@ -144,7 +144,7 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
     const targets = new Map<string, Target>();
     for (const change of changes) {
-      const target = predictTarget(resource, change, source, nowMs);
+      const target = predictTarget(resource, change, source);
       if (target === undefined) continue;
       targets.set(change.device.metadata.name, target);
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
@@ -168,7 +168,6 @@ function predictTarget(
   resource: StagedResource,
   { device, will }: DeviceChange,
   source: RolloutSource,
-  nowMs: number,
 ): Target | undefined {
   const { metadata: { name: id }, status = UNREPORTED } = device;
   if (resource.kind === "FleetDeployment") {
