@@ -49,6 +49,17 @@ export function successorName(owner: Pick<Ownership, "container" | "deployment">
   return `${podmanName(owner)}_next`;
 }
 
+/** Stands in for the digests of a container that is only created to see whether it can be, so that no agent keeps it. */
+const REHEARSAL = "rehearsal";
+
+export function rehearsalOf(owner: Ownership): Ownership {
+  return { ...owner, specs: Object.fromEntries(Object.keys(owner.specs).map((version) => [version, REHEARSAL])) };
+}
+
+export function isRehearsal({ specs }: Ownership): boolean {
+  return Object.values(specs).includes(REHEARSAL);
+}
+
 export function labelsOf(owner: Ownership): Record<string, string> {
   return {
     [LABELS.device]: owner.deviceId,

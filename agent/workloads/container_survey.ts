@@ -14,7 +14,7 @@ import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
 import { labelsOf, ownershipOf, podmanName } from "./container_labels.ts";
 import { type EndedJob, endedJob, KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.ts";
-import { type Inspection, slotKey } from "./plan_containers.ts";
+import { type Inspection, slotKey } from "./plan_slots.ts";
 
 export class ContainerSurvey {
   readonly #engine: Pick<ContainerEngine, "imageId" | "inspect">;
@@ -27,6 +27,8 @@ export class ContainerSurvey {
   readonly #endedJobs = new Map<string, EndedJob>();
   /** Why a container of a slot could not be inspected. */
   readonly #failures = new Map<string, unknown>();
+  /** IDs of containers that Podman has refused to remove. */
+  readonly #stuck = new Set<string>();
 
   constructor(engine: Pick<ContainerEngine, "imageId" | "inspect">, deviceId: string) {
     this.#engine = engine;
@@ -68,6 +70,7 @@ export class ContainerSurvey {
   async update(containers: readonly EngineContainer[], onProgress: () => void, signal: AbortSignal): Promise<void> {
     const ids = new Set(containers.map(({ id }) => id));
     for (const id of this.#inspections.keys()) if (!ids.has(id)) this.#inspections.delete(id);
+    for (const id of this.#stuck.difference(ids)) this.#stuck.delete(id);
     this.#failures.clear();
     const own = containers.flatMap((container) => {
       const owner = ownershipOf(this.#deviceId, container);
@@ -126,6 +129,14 @@ export class ContainerSurvey {
       // The next update inspects it.
       if (!isFleetError(error)) throw error;
     }
+  }
+
+  refusedRemoval(id: string): void {
+    this.#stuck.add(id);
+  }
+
+  resistsRemoval(id: string): boolean {
+    return this.#stuck.has(id);
   }
 
   inspectionOf(id: string): Inspection | undefined {

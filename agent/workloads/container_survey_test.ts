@@ -203,13 +203,19 @@ for (const change of ["a replacement", "a repair"]) {
   });
 }
 
-Deno.test("an image's volume is deleted when its container leaves the deployment", () =>
+Deno.test("an image's volume outlives the renaming of its container, and is deleted with the deployment", () =>
   WorkloadWorld.use(async (world) => {
     world.engine.registry.set(ONE, "image");
     world.begin();
     await deploy(world, app());
     await deploy(world, app({ env: { TZ: "UTC" } }));
+    const volumes = volumesOf(world);
     await deploy(world, containerOf("other"));
+    await deploy(world, app());
+    assertEquals(volumesOf(world), volumes);
+    world.desire([]);
+    await world.until("the removal", () => world.life.views.length === 0);
+    await world.clock.advance(1_000);
     assertEquals([world.engine.volumes.size, world.kept.volumes], [0, undefined]);
   }));
 

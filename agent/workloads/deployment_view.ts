@@ -9,7 +9,8 @@ import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../co
 import { bounded, uuid } from "../../contracts/formats.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import type { HeldState } from "./desired_state.ts";
-import { type ContainerPlan, hasSucceeded, type Problem, shouldStart, type SlotPlan } from "./plan_containers.ts";
+import type { ContainerPlan, Problem } from "./plan_containers.ts";
+import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
 export interface DeploymentView {
@@ -27,7 +28,7 @@ export interface DeploymentView {
 }
 
 /** What is known about a slot besides its plan. */
-interface SlotFacts {
+export interface SlotFacts {
   failureOf(slot: SlotPlan): Problem | null;
   restartsOf(slot: SlotPlan): number;
   tried(slot: SlotPlan): boolean;

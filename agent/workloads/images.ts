@@ -6,6 +6,7 @@
 import { onAbort } from "../../lib/async.ts";
 import { FETCHED_IMAGES_MAX } from "../config.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import type { KeptImages } from "./deployment_record.ts";
 import type { FetchedImage } from "./kept_workloads.ts";
 
 /** Tracks the images that the agent pulled. Any other is only removed if it holds a damaged layer. */
@@ -59,14 +60,16 @@ export class FetchedImages {
    * Removes unused images, except the most recently used ones.
    *
    * @param wanted Image references of the desired containers
+   * @param kept The spare ones all stay, however many they are, unless no unused image is to be kept
    * @throws `E_ENGINE_*`
    */
-  async prune(containers: readonly EngineContainer[], wanted: ReadonlySet<string>): Promise<void> {
+  async prune(containers: readonly EngineContainer[], wanted: ReadonlySet<string>, kept: KeptImages): Promise<void> {
     const present = new Set(containers.map(({ imageId }) => imageId));
     const isUsed = ({ id, image }: FetchedImage) => present.has(id) || wanted.has(image);
     const unused = this.#images.filter((image) => !isUsed(image));
     this.#images = [...unused, ...this.#images.filter(isUsed)];
-    for (const { id } of unused.slice(0, Math.max(0, unused.length - this.#keep))) await this.#remove(id);
+    const others = unused.filter(({ id }) => !kept.needed.has(id) && (this.#keep === 0 || !kept.spare.has(id)));
+    for (const { id } of others.slice(0, Math.max(0, unused.length - this.#keep))) await this.#remove(id);
   }
 
   /** Removal is refused if a container uses the image or it has another tag. */

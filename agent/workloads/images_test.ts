@@ -4,6 +4,7 @@ import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf, IMAGE } from "../../testing/samples/workload_samples.ts";
 import { UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../config.ts";
 import { engineError } from "../podman/engine_error.ts";
+import { WATCH_MS } from "./deployment_record.ts";
 
 const versionOf = (version: number) => `registry.example/app:${version}`;
 
@@ -75,6 +76,7 @@ Deno.test("an image that cannot be removed is retried at the resync interval and
     };
     world.begin();
     for (let version = 1; version <= UNUSED_IMAGES_KEPT + 2; version++) await deploy(world, version);
+    await world.clock.advance(WATCH_MS);
     attempts = 0;
     await world.clock.advance(10 * WORKLOAD_RESYNC_MS);
     assertEquals([attempts, world.life.blockers.text()], [10, undefined]);

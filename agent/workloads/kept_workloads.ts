@@ -1,14 +1,18 @@
 /**
  * `workloads.json`: what must survive an agent restart and cannot be read from NATS or Podman. Losing the file means
- * that a failed replacement is retried early, some images are never pruned, a volume that no container has at that
- * moment stays on the disk unused, and a job whose container a repair has removed runs again.
+ * that a failed change is retried early and a recent one cannot be taken back, some images are never pruned, a
+ * volume that no container has at that moment stays on the disk unused, and a job whose container a repair has removed
+ * runs again.
  *
  * @module
  */
 import { canonicalJson } from "../../contracts/canonical_json.ts";
 import {
+  accepts,
   decodeBytes,
   type Decoded,
+  type Decoder,
+  flag,
   integer,
   list,
   map,
@@ -18,9 +22,10 @@ import {
   text,
 } from "../../contracts/codec.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { DEPLOYMENT_REASONS } from "../../contracts/fleet_deployment.ts";
-import { detail } from "../../contracts/formats.ts";
-import { DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
+import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
+import { detail, resourceName, uuid } from "../../contracts/formats.ts";
+import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/limits.ts";
+import { containerName, workloadContainer } from "../../contracts/podman_workload.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -82,6 +87,80 @@ export const endedJob = object({
 });
 export type EndedJob = Decoded<typeof endedJob>;
 
+const keptWorkload = object({
+  /** Its entry's. An agent that does not know it would drop members of the containers. */
+  schema: integer(1, DESIRED_ENTRY_SCHEMA_NEWEST),
+  generation: integer(1),
+  revision: integer(1),
+  rollBack: flag,
+  containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
+  /** By container name: the images that it has run. */
+  imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),
+  /** Whether it was healthy when last seen in service. */
+  wasHealthy: optional(flag),
+});
+export type Workload = Decoded<typeof keptWorkload>;
+
+/** The old containers of a switch, and the new ones of each time that it was interrupted. */
+export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
+
+const deploymentRecord = object({
+  deploymentId: uuid,
+  name: resourceName,
+  /** The workload in service. Unknown if its containers were made without a record and are no longer desired. */
+  current: optional(keptWorkload),
+  /** The last healthy workload before it. */
+  previous: optional(keptWorkload),
+  /** Set from the start of a switch until only one workload has containers. */
+  switching: optional(object({
+    /** Absent once the switch has been decided, either way. */
+    next: optional(keptWorkload),
+    /** The runs that it ended, which start again if it is undone, whatever their restart policy. */
+    stopped: list(slotText, STOPPED_MAX),
+  })),
+  /** Set while crashes would take `current` back. */
+  watch: optional(object({
+    /** On the monotonic clock. In the file that clock starts with the next agent process. */
+    endsMs: integer(0),
+    containers: map(
+      containerName,
+      object({ id: slotText, startedAtS: integer(0), restarts: integer(0) }),
+      DEPLOYMENT_CONTAINERS_MAX,
+    ),
+  })),
+  /** The content and revision that the device has taken back, or is taking back while `watch` is set. */
+  takenBack: optional(object({ revision: slotText, error: detail })),
+});
+export type DeploymentRecord = Decoded<typeof deploymentRecord>;
+
+/** Leaves out records that a later agent wrote and this one cannot use, rather than losing the file. */
+const deploymentRecords: Decoder<DeploymentRecord[]> = (value, path) =>
+  (Array.isArray(value) ? value : []).filter((one) => accepts(deploymentRecord, one))
+    .map((one) => deploymentRecord(one, path));
+
+/** Room for the records in `workloads.json`, in bytes. */
+const RECORDS_MAX_BYTES = KEPT_WORKLOADS_MAX_BYTES / 2;
+/** The rest of a watch is saved in steps of this many ms, to spare the disk. */
+const WATCH_STEP_MS = 60_000;
+
+/** The records as they are saved: as many as fit. */
+export function recordsToKeep(records: readonly DeploymentRecord[], nowMs: number): DeploymentRecord[] {
+  let bytes = 0;
+  return records.map((record) =>
+    withWatchEnd(record, (ms) => Math.max(0, Math.ceil((ms - nowMs) / WATCH_STEP_MS)) * WATCH_STEP_MS)
+  )
+    .filter((record) => (bytes += new TextEncoder().encode(JSON.stringify(record)).length) <= RECORDS_MAX_BYTES);
+}
+
+export function restoredRecords(records: readonly DeploymentRecord[], nowMs: number): DeploymentRecord[] {
+  return records.map((record) => withWatchEnd(record, (ms) => nowMs + ms));
+}
+
+function withWatchEnd(record: DeploymentRecord, convert: (endsMs: number) => number): DeploymentRecord {
+  const { watch } = record;
+  return watch === undefined ? record : { ...record, watch: { ...watch, endsMs: convert(watch.endsMs) } };
+}
+
 export const keptWorkloads = object({
   schema: integer(1, KEPT_WORKLOADS_SCHEMA),
   refusals: list(keptRollback, DEVICE_CONTAINERS_MAX),
@@ -89,6 +168,7 @@ export const keptWorkloads = object({
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),
+  deployments: optional(deploymentRecords),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 

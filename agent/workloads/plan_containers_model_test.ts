@@ -5,13 +5,14 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
+import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
+import { engineError } from "../podman/engine_error.ts";
+import type { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
-import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
+import { containerOf, entryOf, heldOf, madeFrom } from "../../testing/samples/workload_samples.ts";
 import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
-import { containerOf, entryOf, heldOf, IMAGE, madeFrom } from "../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import {
-  containerSpec,
   matchesSpec,
   type Ownership,
   ownershipOf,
@@ -20,7 +21,8 @@ import {
   successorName,
 } from "./container_labels.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
-import { hasSucceeded, planContainers, type SlotPlan } from "./plan_containers.ts";
+import { planContainers } from "./plan_containers.ts";
+import { hasSucceeded } from "./plan_slots.ts";
 
 type Random = (bound: number) => number;
 const NAMES = ["app", "side", "next"];
@@ -64,26 +66,6 @@ function randomContainers(random: Random, engine: FakeEngine): void {
   engine.add({ name: "foreign", labels: {} });
 }
 
-async function take({ owner, steps, wanted }: SlotPlan, engine: FakeEngine): Promise<void> {
-  let created = "";
-  for (const step of steps) {
-    if (step.kind === "create" && wanted !== undefined) {
-      created = await engine.create(containerSpec(wanted, owner, step.name));
-    }
-    if (step.kind === "rename") await engine.rename(step.id ?? created, step.name);
-    if (step.kind === "start") await engine.start(step.id ?? created);
-    if (step.kind === "stop") await engine.stop(step.id);
-    if (step.kind === "remove") await engine.remove(step.id);
-    if (step.kind === "replace" && wanted !== undefined) {
-      const next = step.next ?? await engine.create(containerSpec(wanted, owner, successorName(owner)));
-      await engine.stop(step.old.id);
-      await engine.start(next);
-      await engine.remove(step.old.id);
-      await engine.rename(next, podmanName(owner));
-    }
-  }
-}
-
 function foreign(engine: FakeEngine): EngineContainer[] {
   return engine.all.filter(({ labels }) => Object.keys(labels).length === 0);
 }
@@ -93,17 +75,23 @@ function isTaken(engine: FakeEngine, owner: Pick<Ownership, "container" | "deplo
   return foreign(engine).some(({ name }) => name === podmanName(owner) || name === successorName(owner));
 }
 
+/** The settled containers of deployments that need no change. */
 function rightAtFirst(held: HeldState, engine: FakeEngine): EngineContainer[] {
-  return planContainers(DEVICE_ID, held, engine.all).slots.flatMap(({ state, steps }) =>
-    state.kind === "present" && steps.length === 0 ? [state.container] : []
+  const { deployments, slots } = planContainers(DEVICE_ID, held, engine.all);
+  return slots.flatMap(({ owner, state, steps }) =>
+    state.kind === "present" && steps.length === 0 && !deployments.get(owner.deploymentId)?.change
+      ? [state.container]
+      : []
   );
 }
 
 function assertConverged(held: HeldState, engine: FakeEngine, what: string): void {
   for (const entry of held.entries.values()) {
     if (entry.workload.kind !== "containers") continue;
+    if (entry.workload.containers.some(({ name }) => isTaken(engine, { deployment: entry.name, container: name }))) {
+      continue;
+    }
     for (const wanted of entry.workload.containers) {
-      if (isTaken(engine, { deployment: entry.name, container: wanted.name })) continue;
       const found = engine.named(`${entry.name}.${wanted.name}`);
       assert(found !== undefined, `${what}: ${entry.name}.${wanted.name} is missing`);
       const owner = ownershipOf(DEVICE_ID, found);
@@ -132,32 +120,31 @@ Deno.test("planned steps converge from any state, interrupted anywhere, and touc
   const seed = Number(Deno.env.get("SEED") ?? freshSeed());
   const next = seededRandom(seed);
   const random: Random = (bound) => Math.floor(next() * bound);
-  for (let round = 0; round < 400; round++) {
+  for (let round = 0; round < 60; round++) {
     const what = `SEED=${seed} round ${round}`;
-    const engine = new FakeEngine();
-    engine.images.add(IMAGE);
-    randomContainers(random, engine);
-    const before = foreign(engine);
-    // Two targets in a row: the second starts from whatever the first left.
-    for (const held of [randomHeld(random), randomHeld(random)]) {
-      const right = rightAtFirst(held, engine);
-      for (let pass = 0;; pass++) {
-        assert(pass < 40, `${what}: does not converge`);
-        const cut = random(3) === 0 ? engine.calls.length + random(6) : Number.POSITIVE_INFINITY;
-        engine.before = (call) => {
-          if (call >= cut) throw new Error("cut");
-        };
-        const { slots } = planContainers(DEVICE_ID, held, engine.all);
-        const open = slots.filter(({ steps }) => steps.length > 0);
-        const taken = open.filter(({ owner, wanted }) => wanted !== undefined && isTaken(engine, owner));
-        if (open.length === taken.length) break;
-        for (const slot of open) await take(slot, engine).catch(() => {});
+    await WorkloadWorld.use(async (world) => {
+      const { clock, engine } = world;
+      randomContainers(random, engine);
+      const before = foreign(engine);
+      // Two targets in a row: the second starts from whatever the first left.
+      for (const held of [randomHeld(random), randomHeld(random)]) {
+        const right = rightAtFirst(held, engine);
+        world.held = held;
+        // Each agent but the last loses Podman at some call.
+        for (const calls of [random(20), random(20), Infinity]) {
+          const cut = engine.calls.length + calls;
+          engine.before = (call) => {
+            if (call >= cut) throw engineError("E_ENGINE_UNREACHABLE", "Cannot do it: cut");
+          };
+          world.begin();
+          await clock.advance(calls === Infinity ? 20_000 : 1_000);
+          await clock.advanceUntil(world.end(), 10_000);
+        }
+        assertConverged(held, engine, what);
+        for (const container of right) assertEquals(engine.all.find(({ id }) => id === container.id), container, what);
       }
-      engine.before = () => {};
-      assertConverged(held, engine, what);
-      for (const container of right) assertEquals(engine.all.find(({ id }) => id === container.id), container, what);
-    }
-    assertEquals(foreign(engine), before, what);
+      assertEquals(foreign(engine), before, what);
+    });
   }
 });
 

@@ -4,8 +4,12 @@ import { DEVICE_ID, uuidOf } from "../../testing/samples/agent_samples.ts";
 import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { labelsOf } from "./container_labels.ts";
-import type { HeldState } from "./desired_state.ts";
-import { planContainers, type Step } from "./plan_containers.ts";
+import { defined } from "../../contracts/defined.ts";
+import { workloadOf } from "./deployment_record.ts";
+import type { HeldEntry, HeldState } from "./desired_state.ts";
+import type { DeploymentRecord } from "./kept_workloads.ts";
+import { type ContainerPlan, planContainers } from "./plan_containers.ts";
+import type { Step } from "./plan_slots.ts";
 
 const APP = containerOf("app");
 const WEB = entryOf(1, [APP]);
@@ -18,17 +22,46 @@ function shown(step: Step): string {
     case "create":
       return `create ${step.name}`;
     case "rename":
-      return `rename ${step.id ?? "new"} ${step.name}`;
-    case "replace":
-      return `replace ${step.old.id} ${step.next ?? "new"}`;
+      return `rename ${step.id} ${step.name}`;
     default:
       return `${step.kind} ${step.id ?? "new"}`;
   }
 }
 
-function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
-  return planContainers(DEVICE_ID, held, containers).slots.flatMap(({ steps }) => steps.map(shown));
+/** The upkeep, and then each change as `change +INCOMING -OUTGOING`. */
+function lines({ deployments, slots }: ContainerPlan): string[] {
+  const changes = [...deployments.values()].flatMap(({ change }) => change?.isBlocked === false ? [change] : []);
+  return [
+    ...slots.flatMap(({ steps }) => steps.map(shown)),
+    ...changes.map(({ hasTrial, incoming, outgoing }) =>
+      [
+        hasTrial ? "change" : "change untried",
+        ...incoming.map(({ started, wanted }) => `+${wanted.name}${started ? " started" : ""}`),
+        ...outgoing.map(({ container, removal }) => `-${container.name} ${removal}`),
+      ].join(" ")
+    ),
+  ];
 }
+
+/** The plan of an agent without records. */
+function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
+  return lines(planContainers(DEVICE_ID, held, containers));
+}
+
+/** The plan of an agent that has recorded an entry as in service. */
+function stepsAfter(
+  entry: HeldEntry,
+  more: Partial<DeploymentRecord>,
+  held: HeldState,
+  ...containers: EngineContainer[]
+) {
+  const record = defined({ deploymentId: entry.deploymentId, name: entry.name, current: workloadOf(entry), ...more });
+  return lines(planContainers(DEVICE_ID, held, containers, new Map([[entry.deploymentId, record]])));
+}
+
+const APP_2 = containerOf("app", { image: "localhost/app:2" });
+const WEB_2 = entryOf(1, [APP_2], 2);
+const NEXT = madeFrom(WEB_2, APP_2, { id: "next", name: "web-1.app_next" });
 
 Deno.test("planContainers() pulls, creates and starts a missing container", () => {
   assertEquals(steps(heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
@@ -46,76 +79,59 @@ Deno.test("planContainers() leaves an up-to-date container alone, whatever the g
   assertEquals(steps(heldOf([entryOf(1, [spelt], 2)]), RUNNING), []);
 });
 
-Deno.test("planContainers() replaces a running container in one step", () => {
-  const changed = entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2);
-  assertEquals(steps(heldOf([changed]), RUNNING), ["pull missing", `replace ${RUNNING.id} new`]);
-  // It is down and should not be: it serves while the image is on its way, and is what may have to come back.
-  const stopped = { ...RUNNING, phase: "exited" } as const;
-  const [slot] = planContainers(DEVICE_ID, heldOf([changed]), [stopped]).slots;
-  assertEquals(slot?.steps, [
-    { kind: "pull", image: "localhost/app:2", policy: "missing", meanwhile: RUNNING.id },
-    { kind: "replace", old: stopped, next: null },
+Deno.test("planContainers() removes an old container early only if a boot would start it and it can be recreated", () => {
+  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), RUNNING), ["change +app -web-1.app early"]);
+  assertEquals(steps(heldOf([WEB_2]), RUNNING), ["change +app -web-1.app last"]);
+  const manual = containerOf("app", { restartPolicy: "unless-stopped" });
+  const entry = entryOf(1, [manual]);
+  assertEquals(stepsAfter(entry, {}, heldOf([WEB_2]), madeFrom(entry, manual)), ["change +app -web-1.app last"]);
+});
+
+Deno.test("planContainers() keeps the old workload in service until its change", () => {
+  assertEquals(steps(heldOf([WEB_2]), { ...RUNNING, phase: "exited" })[0], `start ${RUNNING.id}`);
+  const side = containerOf("side");
+  const two = entryOf(1, [APP, side]);
+  assertEquals(stepsAfter(two, {}, heldOf([WEB_2]), RUNNING, madeFrom(two, side, { id: "side", phase: "exited" })), [
+    "start side",
+    "change +app -web-1.app early -web-1.side early",
   ]);
 });
 
-Deno.test("planContainers() removes a completed or never-run container before its successor starts", () => {
+Deno.test("planContainers() plans no trial when the old container is a completed job or has never run", () => {
   const job = containerOf("app", { restartPolicy: "on-failure" });
   const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
   const never = madeFrom(WEB, job, { phase: "created", startedAtS: 0 });
-  for (const old of [ended, never]) {
-    assertEquals(steps(changed, old), [
-      "pull missing",
-      "create web-1.app_next",
-      `remove ${old.id}`,
-      "rename new web-1.app",
-      "start new",
+  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app last"]);
+});
+
+Deno.test("planContainers() resumes an interrupted switch, unless its workload is no longer desired", () => {
+  const switching = defined({ next: workloadOf(WEB_2), stopped: [] as string[] });
+  for (const held of [heldOf([WEB_2]), heldOf([], { whole: false })]) {
+    assertEquals(stepsAfter(WEB, { switching }, held), ["change +app"]);
+    assertEquals(stepsAfter(WEB, { switching }, held, NEXT), ["change +app started"]);
+    assertEquals(stepsAfter(WEB, { switching }, held, { ...NEXT, phase: "exited" }), [
+      "change +app -web-1.app_next first",
     ]);
   }
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB]), NEXT), ["stop next", "remove next"]);
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
 });
 
-Deno.test("planContainers() resumes an interrupted replacement where it stopped", () => {
-  const image = containerOf("app", { image: "localhost/app:2" });
-  const changed = entryOf(1, [image], 2);
-  const held = heldOf([changed]);
-  const next = madeFrom(changed, image, { id: "next", name: "web-1.app_next", phase: "created", startedAtS: 0 });
-  const stopped = { ...RUNNING, phase: "exited" } as const;
-  for (const old of [RUNNING, stopped]) {
-    for (const phase of ["created", "running", "exited"] as const) {
-      assertEquals(steps(held, old, { ...next, phase }), [`replace ${RUNNING.id} next`]);
-    }
-  }
-  assertEquals(steps(held, next), ["start next", "rename next web-1.app"]);
-  assertEquals(steps(held, { ...next, name: "web-1.app" }), ["start next"]);
-  assertEquals(steps(held, { ...next, phase: "running" }), ["rename next web-1.app"]);
-  // The target changed again meanwhile: the half-made successor goes, and the old one serves until the next one is there.
-  const newest = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:3" })], 3)]);
-  assertEquals(steps(newest, RUNNING, next), ["remove next", "pull missing", `replace ${RUNNING.id} new`]);
-  assertEquals(steps(newest, { ...next, phase: "running" }), [
-    "rename next web-1.app",
-    "pull missing",
-    "replace next new",
-  ]);
-  // Or it is again what the old one was made from.
-  assertEquals(steps(heldOf([WEB]), stopped, { ...next, phase: "running" }), [
-    "stop next",
-    "remove next",
-    `start ${RUNNING.id}`,
-  ]);
+Deno.test("planContainers() clears up a replacement that an older agent has left", () => {
+  const held = heldOf([WEB_2]);
+  assertEquals(steps(held, { ...RUNNING, phase: "exited" }, NEXT), ["stop next", "remove next"]);
+  assertEquals(steps(held, { ...NEXT, phase: "created" }), ["start next", "rename next web-1.app"]);
+  assertEquals(steps(held, NEXT), ["rename next web-1.app"]);
+  assertEquals(steps(heldOf([entryOf(1, [{ ...APP, image: "localhost/app:3" }], 3)]), NEXT), ["rename next web-1.app"]);
 });
 
-Deno.test("planContainers() does not retry a rolled-back container while its predecessor runs", () => {
-  const image = containerOf("app", { image: "localhost/app:2" });
-  const changed = entryOf(1, [image], 2);
-  const next = madeFrom(changed, image, { id: "next", name: "web-1.app_next", phase: "exited" });
-  const rolledBack = (...containers: EngineContainer[]) =>
-    planContainers(DEVICE_ID, heldOf([changed]), containers, ({ container }) => container === "app")
-      .slots.flatMap(({ steps }) => steps.map(shown));
-  assertEquals(rolledBack(RUNNING), []);
-  assertEquals(rolledBack(RUNNING, next), ["remove next"]);
-  assertEquals(rolledBack({ ...RUNNING, phase: "exited" }), [`start ${RUNNING.id}`]);
-  // Where nothing else is there, it is made anyway.
-  assertEquals(rolledBack(), ["pull missing", "create web-1.app", "start new"]);
+Deno.test("planContainers() believes the containers when an older agent has changed them since the record", () => {
+  const side = containerOf("side");
+  const two = entryOf(1, [APP, side], 2);
+  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), madeFrom(WEB_2, APP_2)), []);
+  assertEquals(stepsAfter(WEB, {}, heldOf([two]), RUNNING, madeFrom(two, side)), []);
+  assertEquals(stepsAfter(two, {}, heldOf([WEB]), RUNNING), []);
 });
 
 Deno.test("planContainers() first removes the containers that no deployment names", () => {
@@ -123,13 +139,12 @@ Deno.test("planContainers() first removes the containers that no deployment name
   const side = madeFrom(two, containerOf("side"));
   const gone = madeFrom(entryOf(2, [APP]), APP, { id: "gone" });
   assertEquals(steps(heldOf([WEB, entryOf(3, [APP])]), RUNNING, side, gone), [
-    `stop ${side.id}`,
-    `remove ${side.id}`,
     "stop gone",
     "remove gone",
     "pull missing",
     "create web-3.app",
     "start new",
+    "change -web-1.side last",
   ]);
 });
 
@@ -140,7 +155,7 @@ Deno.test("planContainers() removes no deployment on an inconclusive snapshot", 
   // What a deployment says of itself is known anyway.
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
-  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), [`stop ${side.id}`, `remove ${side.id}`]);
+  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side last"]);
 });
 
 Deno.test("planContainers() ignores foreign containers", () => {
@@ -215,10 +230,10 @@ Deno.test("planContainers() handles digests of other versions", () => {
     madeFrom(WEB, APP, { labels: labelsOf({ ...owner, specs, generation }) });
   // A newer agent wrote another version beside ours: after a rollback ours decides.
   assertEquals(steps(heldOf([WEB]), with_({ ...owner.specs, v2: "x" })), []);
-  assertEquals(steps(heldOf([WEB]), with_({ v1: "0".repeat(64), v2: "x" })).length, 2);
+  assertEquals(steps(heldOf([WEB]), with_({ v1: "0".repeat(64), v2: "x" })).length, 1);
   // One that wrote none of ours: the generation is all that is known.
   assertEquals(steps(heldOf([WEB]), with_({ v9: "x" })), []);
-  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), with_({ v9: "x" })).length, 2);
+  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), with_({ v9: "x" })).length, 1);
 });
 
 for (const extra of [-1, 0, 1]) {

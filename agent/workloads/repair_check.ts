@@ -8,7 +8,7 @@ import { errorText } from "../../contracts/errors.ts";
 import { engineError } from "../podman/engine_error.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import type { ImagePuller } from "./images.ts";
-import type { SlotPlan } from "./plan_containers.ts";
+import type { SlotPlan } from "./plan_slots.ts";
 
 /**
  * @param key The slot to repair, whose own registry has answered

@@ -8,7 +8,8 @@ import { backoffMs } from "../../lib/deadline.ts";
 import { WORKLOAD_RETRY_MAX_MS, WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { Ownership } from "./container_labels.ts";
 import type { KeptRollback } from "./kept_workloads.ts";
-import { type Problem, slotKey, type SlotPlan } from "./plan_containers.ts";
+import type { Problem } from "./plan_containers.ts";
+import { slotKey, type SlotPlan } from "./plan_slots.ts";
 
 /**
  * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,
@@ -157,8 +158,6 @@ export class SlotHistory {
   succeeded(slot: SlotPlan, nowMs: number): void {
     const history = this.#of(slot);
     history.failure = null;
-    if (slot.steps.some(({ kind }) => kind === "replace" || kind === "create")) history.rollback = null;
-    if (slot.steps.some(({ kind }) => kind === "replace" || kind === "remove")) this.#retryStarts(nowMs);
     // Our own start does not count as a restart.
     history.seen = null;
     history.unstableMs = nowMs;
@@ -166,7 +165,7 @@ export class SlotHistory {
   }
 
   /** A removed container may have freed a port that another one needs. */
-  #retryStarts(nowMs: number): void {
+  retryStarts(nowMs: number): void {
     for (const { rollback } of this.#slots.values()) {
       if (rollback?.problem.reason === "StartFailed") rollback.notBeforeMs = Math.min(rollback.notBeforeMs, nowMs);
     }

@@ -15,16 +15,28 @@ import { WORKLOAD_RETRY_MIN_MS } from "../config.ts";
 import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { Blockers } from "../reporting/heartbeat.ts";
-import { type Applied, applySteps, WORKLOAD_SETTLE_MS } from "./apply_steps.ts";
-import { LABELS, type Ownership } from "./container_labels.ts";
+import { pullKeyOf } from "./apply_change.ts";
+import {
+  type Applied,
+  type ApplyOptions,
+  applySteps,
+  fetchImages,
+  outcomeOf,
+  WORKLOAD_SETTLE_MS,
+} from "./apply_steps.ts";
+import { LABELS } from "./container_labels.ts";
 import { ContainerSurvey } from "./container_survey.ts";
-import { awaitsHealth, deploymentViews } from "./deployment_view.ts";
+import { changesOf, DeploymentChanges, type Trial } from "./deployment_changes.ts";
+import { keptImages } from "./deployment_record.ts";
+import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
 import { KEPT_WORKLOADS_SCHEMA, type KeptWorkloadsStore } from "./kept_workloads.ts";
 import type { MutationGate } from "./mutation_gate.ts";
-import { type ContainerPlan, planContainers, type SlotPlan } from "./plan_containers.ts";
-import { SlotHistory, type SlotHistoryOptions, targetOf } from "./slot_history.ts";
+import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
+import { type ContainerPlan, planContainers } from "./plan_containers.ts";
+import { slotKey, type SlotPlan } from "./plan_slots.ts";
+import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface WorkloadLoopOptions {
@@ -43,17 +55,9 @@ interface WorkloadLoopOptions {
   readonly kept: KeptWorkloadsStore;
   /** How many unused images to keep. */
   readonly unusedImages: number;
-  /** How long a new container must run before the old one is removed. */
+  /** How long new containers must run for a change to succeed. */
   readonly provenMs: number;
   readonly onProgress: () => void;
-}
-
-/** A replacement whose new container is being verified in the background. */
-interface Proving {
-  readonly target: string;
-  readonly ended: Promise<void>;
-  /** Rolls it back, for when the slot's target changes. */
-  readonly cancel: () => void;
 }
 
 export class WorkloadLoop {
@@ -63,7 +67,8 @@ export class WorkloadLoop {
   readonly #puller: ImagePuller;
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
-  readonly #proving = new Map<string, Proving>();
+  readonly #changes: DeploymentChanges;
+  #saved = Promise.resolve(true);
   #defect: { readonly error: unknown } | null = null;
   #dueMs = 0;
   #recheckMs = Number.POSITIVE_INFINITY;
@@ -79,6 +84,11 @@ export class WorkloadLoop {
     this.#images = new FetchedImages(options.engine, options.unusedImages);
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#survey = new ContainerSurvey(options.engine, options.deviceId);
+    this.#changes = new DeploymentChanges({
+      ...options,
+      save: () => this.#save(),
+      onEnd: (ended) => void this.#afterTrial(ended),
+    });
   }
 
   /** Runs the next pass immediately. */
@@ -89,13 +99,13 @@ export class WorkloadLoop {
 
   /** When the signal aborts, mutations in progress finish or roll back, and no new ones start. */
   async run(signal: AbortSignal): Promise<void> {
-    const { clock, kept } = this.#options;
-    const { endedJobs = [], images, refusals, volumes = [] } = await kept.read();
-    this.#history.restore(refusals, clock.monotonicMs());
+    const kept = await this.#options.kept.read();
+    const { endedJobs = [], images, volumes = [] } = kept;
+    this.#changes.restore(kept);
     this.#images.restore(images);
     this.#survey.restore(volumes, endedJobs);
     await Promise.all([this.#puller.run(signal), this.#loop(signal)]);
-    await Promise.all([...this.#proving.values()].map(({ ended }) => ended));
+    await Promise.all([...this.#changes.trials.values()].map(({ ended }) => ended));
   }
 
   async #loop(signal: AbortSignal): Promise<void> {
@@ -117,109 +127,163 @@ export class WorkloadLoop {
     }
   }
 
-  /** @returns whether it is on the disk */
+  /** Writes one at a time, since trials save too. @returns whether it is on the disk */
   #save(): Promise<boolean> {
-    const { endedJobs, volumes } = this.#survey;
-    const kept = { schema: KEPT_WORKLOADS_SCHEMA, refusals: this.#history.rollbacks, images: this.#images.images };
-    return this.#options.kept.write({
-      ...kept,
-      ...volumes.length > 0 && { volumes },
-      ...endedJobs.length > 0 && { endedJobs },
+    return this.#saved = this.#saved.then(() => {
+      const { endedJobs, volumes } = this.#survey;
+      return this.#options.kept.write({
+        schema: KEPT_WORKLOADS_SCHEMA,
+        images: this.#images.images,
+        ...this.#changes.kept,
+        ...volumes.length > 0 && { volumes },
+        ...endedJobs.length > 0 && { endedJobs },
+      });
     });
   }
 
   #nextPassMs(startedMs: number): number {
     const nowMs = this.#options.clock.monotonicMs();
     const settledMs = this.#recheckMs > nowMs ? this.#recheckMs : Number.POSITIVE_INFINITY;
-    return Math.min(startedMs + this.#options.resyncMs, settledMs, this.#history.nextDueMs(nowMs));
+    return Math.min(
+      startedMs + this.#options.resyncMs,
+      settledMs,
+      this.#history.nextDueMs(nowMs),
+      this.#changes.nextDueMs(nowMs),
+    );
   }
 
   /** @returns whether something changed, so that another pass is due */
   async #pass(signal: AbortSignal): Promise<boolean> {
-    const { clock, deviceId, gate, held } = this.#options;
-    // Copied first: the listing is stale for any replacement that ends after this point.
-    const proving = new Map(this.#proving);
+    const { clock, held } = this.#options;
+    // Copied first: the listing is stale for any trial that ends after this point.
+    const trials = new Map(this.#changes.trials);
     const containers = await this.#gather(signal);
     if (containers === null) return false;
     // A repair removes a container before the next one exists. Only the saved list leads to its volumes in between.
     const mayRepair = await this.#save();
-    const inspectionOf = (id: string) => {
-      const inspection = this.#survey.inspectionOf(id);
-      return mayRepair || inspection === undefined ? inspection : { ...inspection, damage: null };
-    };
     const desired = held();
-    const isRolledBack = (owner: Ownership) => this.#history.isRolledBack(owner, clock.monotonicMs());
-    const plan = planContainers(deviceId, desired, containers, isRolledBack, {
-      inspectionOf,
-      endedJobOf: (key) => this.#survey.endedJobOf(key),
-      lacksImage: (owner) => this.#history.lacksImage(owner),
-    });
-    this.#history.observe(plan.slots, clock.monotonicMs());
-    const keys = new Set(plan.slots.map(({ key }) => key));
-    this.#puller.keep(keys);
+    const plan = this.#plan(desired, containers, mayRepair);
+    const onTrial = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
+    const slots = plan.slots.filter(({ key, owner, wanted }) =>
+      !onTrial.has(key) && (wanted || !trials.has(owner.deploymentId))
+    );
+    this.#history.observe(slots, clock.monotonicMs());
+    if (this.#changes.observe(desired, plan, trials, (slot) => this.#history.restartsOf(slot))) return true;
+    const changes = changesOf(plan, trials);
+    const incoming = changes.flatMap((change) => change.incoming);
+    this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf)]));
     const isAllKnown = desired.whole && plan.leftAlone.size === 0;
-    if (isAllKnown) this.#survey.keep(keys);
-    this.#show(desired, plan);
-    let changed = false;
-    for (const slot of plan.slots) {
-      const replacement = proving.get(slot.key);
-      if (replacement !== undefined && replacement.target !== targetOf(slot)) replacement.cancel();
-      if (!gate.isOpen || signal.aborted) return false;
-      // The desired state changed, so the rest of this plan is stale.
-      if (held() !== desired) return true;
-      if (replacement !== undefined || slot.steps.length === 0) continue;
-      if (this.#history.waits(slot, clock.monotonicMs())) continue;
-      const applied = await this.#apply(slot, plan, signal);
-      if (applied?.kind === "unreachable") return false;
-      changed ||= applied?.kind === "done";
+    if (isAllKnown && trials.size === 0) this.#survey.keep(this.#slotsWithVolumes([...slots, ...incoming]));
+    this.#show(desired, plan, trials);
+    const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
+    const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
+    if (changed === null) return held() !== desired;
+    if (changed || slots.some(awaitsHealth) || due.some(awaitsContainer)) {
+      this.#recheckMs = clock.monotonicMs() + WORKLOAD_SETTLE_MS;
     }
-    if (changed || plan.slots.some(awaitsHealth)) this.#recheckMs = clock.monotonicMs() + WORKLOAD_SETTLE_MS;
     if (changed) return true;
-    this.#show(desired, plan);
+    this.#show(desired, plan, new Map([...trials, ...this.#changes.trials]));
     // An image is only known to be unused when both the desired and the actual state are fully known.
-    if (this.#mustPrune && isAllKnown && this.#proving.size === 0) {
-      await this.#prune(plan, containers);
+    if (this.#mustPrune && isAllKnown && trials.size + this.#changes.trials.size === 0) {
+      await this.#prune([...slots, ...incoming], containers);
     }
     return false;
   }
 
-  /** @returns null while a new container is still being verified */
-  async #apply(slot: SlotPlan, { slots }: ContainerPlan, signal: AbortSignal): Promise<Applied | null> {
-    const cancelling = new AbortController();
-    const started = Promise.withResolvers<null>();
-    const applying = applySteps(slot, {
-      ...this.#options,
-      slots,
-      puller: this.#puller,
-      survey: this.#survey,
-      onStarted: () => started.resolve(null),
-      signal: AbortSignal.any([signal, cancelling.signal]),
-    }).then((applied) => {
+  /**
+   * Applies what is due: the upkeep of the workloads in service, and then changes.
+   *
+   * @returns whether something changed; null if the rest of the plan is stale or cannot be applied
+   */
+  async #apply(
+    desired: HeldState,
+    { deployments, slots }: ContainerPlan,
+    changes: readonly ChangePlan[],
+    signal: AbortSignal,
+  ): Promise<boolean | null> {
+    const { clock, gate, held } = this.#options;
+    const options = { ...this.#options, slots, puller: this.#puller, survey: this.#survey };
+    const isStale = () => !gate.isOpen || signal.aborted || held() !== desired || this.#failedLists > 0;
+    /** By the ID of a new deployment. */
+    const hasImages = new Map<string, boolean>();
+    const touched = new Set<string>();
+    let changed = false;
+    for (const slot of slots.filter(({ steps }) => steps.length > 0)) {
+      if (isStale()) return null;
+      const { deploymentId } = slot.owner;
+      if (deployments.get(deploymentId)?.isNew && !hasImages.has(deploymentId)) {
+        hasImages.set(
+          deploymentId,
+          await this.#fetchAll(slots.filter(({ owner }) => owner.deploymentId === deploymentId), options),
+        );
+      }
+      if (hasImages.get(deploymentId) === false || this.#history.waits(slot, clock.monotonicMs())) continue;
+      const steps = slot.steps.filter(({ kind }) => kind !== "pull" || !hasImages.has(deploymentId));
+      const applied = await applySteps({ ...slot, steps }, options);
+      this.#note(applied);
       this.#remember(slot, applied);
-      return applied;
-    });
-    const applied = await Promise.race([applying, started.promise]);
-    if (applied === null) {
-      const ended = this.#afterProof(slot, applying);
-      this.#proving.set(slot.key, { target: targetOf(slot), ended, cancel: () => cancelling.abort() });
+      if (applied.kind !== "waiting") touched.add(deploymentId);
+      changed ||= applied.kind === "done";
     }
-    return applied;
+    const replan = (containers: readonly EngineContainer[]) => this.#plan(held(), containers, false).slots;
+    for (const change of changes.filter((change) => this.#changes.isDue(change))) {
+      if (isStale()) return null;
+      // A change needs a fresh listing.
+      if (touched.has(change.deploymentId)) {
+        changed = true;
+        continue;
+      }
+      const applied = await this.#changes.apply(change, { ...options, signal, replan });
+      if (applied !== null) this.#note(applied);
+      changed ||= applied?.kind === "done" || applied?.kind === "rolled-back" || applied?.kind === "failed";
+    }
+    return isStale() ? null : changed;
   }
 
-  async #afterProof(slot: SlotPlan, applying: Promise<unknown>): Promise<void> {
+  #plan(desired: HeldState, containers: readonly EngineContainer[], mayRepair: boolean): ContainerPlan {
+    return planContainers(this.#options.deviceId, desired, containers, this.#changes.records, {
+      inspectionOf: (id) => {
+        const inspection = this.#survey.inspectionOf(id);
+        return mayRepair || inspection === undefined ? inspection : { ...inspection, damage: null };
+      },
+      endedJobOf: (key) => this.#survey.endedJobOf(key),
+      lacksImage: (owner) => this.#changes.attempts.lacksImage(owner),
+      resistsRemoval: (id) => this.#survey.resistsRemoval(id),
+    });
+  }
+
+  /** The keys of these slots, and of all that may come back. */
+  #slotsWithVolumes(slots: readonly SlotPlan[]): Set<string> {
+    const earlier = [...this.#changes.records.values()].flatMap(({ current, deploymentId, previous }) =>
+      [...current?.containers ?? [], ...previous?.containers ?? []].map(({ name }) => slotKey(deploymentId, name))
+    );
+    return new Set([...slots.map(({ key }) => key), ...earlier]);
+  }
+
+  /** @returns whether a deployment that has no container yet has all its images */
+  async #fetchAll(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
+    if (slots.some((slot) => this.#history.waits(slot, this.#options.clock.monotonicMs()))) return false;
+    const applied = await outcomeOf(async () => ({ kind: await fetchImages(slots, options) ? "done" : "waiting" }));
+    this.#note(applied);
+    const failed = slots.find(({ key }) => applied.kind === "failed" && key === applied.key);
+    if (failed !== undefined) this.#remember(failed, applied);
+    return applied.kind === "done";
+  }
+
+  async #afterTrial(ended: Promise<Applied>): Promise<void> {
     try {
-      await applying;
+      this.#note(await ended);
     } catch (error) {
       this.#defect = { error };
     }
-    this.#proving.delete(slot.key);
     this.wake();
   }
 
-  async #prune({ slots }: ContainerPlan, containers: readonly EngineContainer[]): Promise<void> {
+  async #prune(slots: readonly SlotPlan[], containers: readonly EngineContainer[]): Promise<void> {
     this.#mustPrune = false;
     try {
-      await this.#images.prune(containers, new Set(slots.flatMap(({ wanted }) => wanted?.image ?? [])));
+      const wanted = new Set(slots.flatMap(({ wanted }) => wanted?.image ?? []));
+      await this.#images.prune(containers, wanted, keptImages([...this.#changes.records.values()]));
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
@@ -253,32 +317,38 @@ export class WorkloadLoop {
     log.state("podman", "Podman is unreachable", { error: errorText(error) }, "warn");
   }
 
+  #note(applied: Applied): void {
+    this.#mustPrune ||= applied.kind !== "waiting";
+    if (applied.kind === "unreachable") this.#unreachable(applied.error);
+  }
+
   #remember(slot: SlotPlan, applied: Applied): void {
     const { clock, log } = this.#options;
     const { container, deployment } = slot.owner;
     if (applied.kind === "done") {
       this.#history.succeeded(slot, clock.monotonicMs());
+      if (slot.steps.some((step) => step.kind === "remove" && step.withVolumes)) {
+        this.#changes.attempts.retryStarts(clock.monotonicMs());
+      }
       const steps = slot.steps.map(({ kind }) => kind).join(" ");
       log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
     }
-    this.#mustPrune ||= applied.kind !== "waiting";
-    if (applied.kind === "unreachable") this.#unreachable(applied.error);
-    if (applied.kind !== "failed" && applied.kind !== "rolled-back") return;
-    if (applied.kind === "failed") this.#history.failed(slot, applied.failure, clock.monotonicMs());
-    else this.#history.rolledBack(slot, applied.failure, clock.monotonicMs());
-    log.state(
-      `slot ${slot.key}`,
-      applied.kind === "failed" ? "cannot change the container" : "new container failed, rolled back",
-      { deployment, container, ...applied.failure },
-      "warn",
-    );
+    if (applied.kind === "failed") {
+      this.#history.failed(slot, applied.failure, clock.monotonicMs());
+      log.state(
+        `slot ${slot.key}`,
+        "cannot change the container",
+        { deployment, container, ...applied.failure },
+        "warn",
+      );
+    }
   }
 
-  #show(desired: HeldState, plan: ContainerPlan): void {
-    const views = deploymentViews(desired, plan, {
+  #show(desired: HeldState, plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): void {
+    const views = this.#changes.views(desired, plan, trials, {
       failureOf: (slot) => this.#history.failureOf(slot),
       restartsOf: (slot) => this.#history.restartsOf(slot),
-      tried: (slot) => this.#history.tried(slot) || this.#proving.has(slot.key),
+      tried: (slot) => this.#history.tried(slot),
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",
     });

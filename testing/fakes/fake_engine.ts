@@ -112,7 +112,8 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  async create(spec: ContainerSpec): Promise<string> {
+  async create(given: ContainerSpec): Promise<string> {
+    const spec = { ...given, image: given.image.replace(/^id of /, "") };
     return await this.#change(`create ${spec.name}`, () => {
       if (this.named(spec.name) !== undefined) {
         throw engineError("E_ENGINE_NAME_TAKEN", `Cannot create ${spec.name}: that name is already in use`);
@@ -155,7 +156,7 @@ export class FakeEngine implements ContainerEngine {
       const { container, isDamaged, spec } = this.#must(id, "start");
       const problem = isDamaged
         ? "creating overlay mount: no such file or directory"
-        : this.broken.get(spec.name) ?? this.broken.get(container.name);
+        : this.broken.get(spec.name) ?? this.broken.get(container.name) ?? this.#portProblem(id);
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
         const health = spec.healthCheck === undefined ? null : "starting";
@@ -195,7 +196,8 @@ export class FakeEngine implements ContainerEngine {
   }
 
   /** The paths of an image's `VOLUME`s. */
-  declaredBy(image: string): readonly string[] {
+  declaredBy(reference: string): readonly string[] {
+    const image = reference.replace(/^id of /, "");
     return this.declared.get(image) ?? (this.registry.has(image) ? ["/anonymous"] : []);
   }
 
@@ -248,6 +250,21 @@ export class FakeEngine implements ContainerEngine {
     }
   }
 
+  /** What `podman-restart.service` does at boot: it starts every container with the policy `always`, even a stopped one. */
+  boot(): void {
+    for (const [id, { container, isDamaged, spec }] of this.#containers) {
+      if (spec.restartPolicy !== "always" || container.phase === "running" || isDamaged) continue;
+      if (this.broken.has(spec.name) || this.#portProblem(id) !== undefined) continue;
+      const health = spec.healthCheck === undefined ? null : "starting";
+      this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health });
+    }
+  }
+
+  /** What a container was created from, without a call. */
+  specOf(id: string): ContainerSpec {
+    return this.#must(id, "inspect").spec;
+  }
+
   /** Changes what a list shows of a container. */
   alter(id: string, change: Partial<EngineContainer>): void {
     this.#put(id, change);
@@ -279,6 +296,12 @@ export class FakeEngine implements ContainerEngine {
     } as const;
     this.#containers.set(id, { spec, container: { ...whole, ...container } });
     return id;
+  }
+
+  #portProblem(id: string): string | undefined {
+    const portsOf = (id: string) => (this.#containers.get(id)?.spec.ports ?? []).map(({ hostPort }) => hostPort);
+    const taken = this.all.flatMap((other) => other.id !== id && other.phase === "running" ? portsOf(other.id) : []);
+    return portsOf(id).some((port) => taken.includes(port)) ? "bind: address already in use" : undefined;
   }
 
   #layerOf(image: string): string {

@@ -9,6 +9,7 @@ import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
 import { CONTAINER_PROVEN_MS, DRAIN_MUTATION_TIMEOUT_MS } from "../config.ts";
+import type { EngineContainer } from "../podman/port.ts";
 import { REPLACE_RETRY_MS, REPLACE_TRIES_MAX } from "./slot_history.ts";
 
 const OLD = containerOf("app");
@@ -29,6 +30,12 @@ function replaceTest(name: string, test: (world: WorkloadWorld) => Promise<void>
   Deno.test(`a replacement: ${name}`, () => withOld(test));
 }
 
+/** The only container is like the old one, and runs. */
+function assertRestored({ engine }: WorkloadWorld, old: EngineContainer | undefined): void {
+  const shown = engine.all.map(({ imageId, labels, name, phase }) => [name, imageId, labels, phase]);
+  assertEquals(shown, [["web-1.app", old?.imageId, old?.labels, "running"]]);
+}
+
 const stops = (world: WorkloadWorld) => world.changes().filter((call) => call === "stop web-1.app").length;
 
 replaceTest("a missing program restores the old container, and is not retried forever", async (world) => {
@@ -37,7 +44,7 @@ replaceTest("a missing program restores the old container, and is not retried fo
   world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertEquals(world.running(), ["web-1.app", "web-2.app"]);
-  assertEquals(world.engine.named("web-1.app")?.id, old?.id);
+  assertEquals(world.engine.named("web-1.app")?.labels, old?.labels);
   const { error, reason } = world.life.view("web-1") ?? {};
   assertEquals(reason, "StartFailed");
   assertEquals(
@@ -94,7 +101,7 @@ replaceTest("a container that exits right after starting is rolled back", async 
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertStringIncludes(world.life.view("web-1")?.error ?? "", "exited with code 3 right after starting");
-  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+  assertRestored(world, old);
 });
 
 replaceTest("a container that Podman restarts right after it starts is rolled back", async (world) => {
@@ -105,7 +112,7 @@ replaceTest("a container that Podman restarts right after it starts is rolled ba
   world.engine.restart(world.engine.named("web-1.app_next")?.id ?? "");
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertEquals(world.life.view("web-1")?.reason, "ContainerRestarts");
-  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+  assertRestored(world, old);
 });
 
 replaceTest("a container that has stopped by the end of its trial is rolled back", async (world) => {
@@ -114,15 +121,14 @@ replaceTest("a container that has stopped by the end of its trial is rolled back
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
   world.engine.alter(world.engine.named("web-1.app_next")?.id ?? "", { phase: "created", state: "initialized" });
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
-  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+  assertRestored(world, old);
 });
 
-replaceTest("the old container stays until the new one has run for a while, and holds up no other", async (world) => {
+replaceTest("the new container must run for a while, and holds up no other", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
   await world.until("the other", () => world.engine.named("web-2.app")?.phase === "running", CONTAINER_PROVEN_MS / 2);
-  assert(world.engine.all.some(({ id }) => id === old?.id));
   assertEquals(world.life.view("web-1")?.reason, "Changing");
   await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
   assertEquals(world.running(), ["web-1.app", "web-2.app"]);
@@ -132,12 +138,12 @@ replaceTest("the old container stays until the new one has run for a while, and 
 
 const CHECKED = containerOf("app", { healthCheck: { command: ["/check"], startPeriodSeconds: 60 } });
 
-replaceTest("with a health check, the old container stays until it succeeds", async (world) => {
+replaceTest("a container with a health check must pass it", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [CHECKED], 2)]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");
   await world.clock.advance(90_000);
-  assert(world.engine.all.some(({ id }) => id === old?.id));
+  assertEquals(world.life.view("web-1")?.reason, "Changing");
   world.engine.alter(world.engine.named("web-1.app_next")?.id ?? "", { health: "healthy" });
   await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
   assert(world.engine.all.every(({ id }) => id !== old?.id));
@@ -156,7 +162,7 @@ replaceTest("a failing or silent health check restores the old container", async
       const { generation, reason } = world.life.view("web-1") ?? {};
       return generation === 2 + index && reason === "ContainerUnhealthy";
     });
-    assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+    assertRestored(world, old);
   }
 });
 
@@ -167,7 +173,7 @@ replaceTest("an agent that is asked to stop does not wait for a health check", a
   await world.clock.advance(2 * CONTAINER_PROVEN_MS);
   world.life.end();
   await world.clock.advanceUntil(world.life.gate.idle(), 1_000);
-  assertEquals(world.engine.all.map(({ id, phase }) => [id, phase]), [[old?.id, "running"]]);
+  assertRestored(world, old);
 });
 
 replaceTest("if neither container starts, both are retried until one does", async (world) => {

@@ -1,0 +1,285 @@
+/**
+ * Changes a whole deployment: fetches every image, checks that every container can be created, and then switches in one
+ * mutation, which ends with either the new workload or the old one running.
+ *
+ * @module
+ */
+import { containerContent, type ContentHealthCheck } from "../../contracts/container_content.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { pause } from "../../lib/async.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { EngineContainer } from "../podman/port.ts";
+import {
+  type Applied,
+  type ApplyOptions,
+  applySteps,
+  blaming,
+  createContainer,
+  during,
+  fetchImages,
+  outcomeOf,
+  StepFailure,
+  WORKLOAD_SETTLE_MS,
+} from "./apply_steps.ts";
+import { LABELS, rehearsalOf, successorName } from "./container_labels.ts";
+import type { ChangePlan, Incoming, Outgoing } from "./plan_change.ts";
+import type { Problem } from "./plan_containers.ts";
+import { hasEnded, onlyRemoves, type SlotPlan } from "./plan_slots.ts";
+
+/** Interval between checks of new containers that have yet to prove themselves, in ms. */
+const CONTAINER_LOOK_MS = 1_000;
+/** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
+const REMOVE_TRIES_MAX = 3;
+/** Plans that it takes to finish or undo a switch: to remove, to restore, and one for a removal that fails. */
+const SETTLE_PLANS_MAX = 3;
+/** Admits the steps that are part of a switch, which the real gate has admitted as a whole. */
+const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: true, value: await mutation() }) };
+
+export interface ChangeOptions extends ApplyOptions {
+  readonly deviceId: string;
+  readonly clock: Clock;
+  /** How long the new containers must run. */
+  readonly provenMs: number;
+  /** Records that the switch begins. @returns whether the next agent would know what to restore */
+  begin(): Promise<boolean>;
+  /** Records the new workload as the one in service. */
+  commit(): Promise<void>;
+  /** Records that the old workload stays in service. */
+  abandon(outcome: Applied): Promise<void>;
+  /** Plans the upkeep of the workloads in service. */
+  replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
+  /** Called when the new containers have started and only have to be verified. */
+  readonly onStarted: () => void;
+  /** Undoes a switch whose new containers have not started yet or are waiting for a health check. */
+  readonly signal: AbortSignal;
+}
+
+/** The key under which a change pulls a slot's image. The workload in service may be pulling its own. */
+export function pullKeyOf({ key }: SlotPlan): string {
+  return `${key}_next`;
+}
+
+export function applyChange(change: ChangePlan, options: ChangeOptions): Promise<Applied> {
+  const { gate, puller, signal } = options;
+  return outcomeOf(async () => {
+    const spared = new Set<Outgoing>();
+    if (!change.isResumed) {
+      if (!await fetchImages(change.incoming, options, pullKeyOf)) return { kind: "waiting" };
+      for (const slot of change.incoming) {
+        if (!(await gate.run(() => blaming(slot.key, () => rehearse(slot, options)))).admitted) {
+          return { kind: "closed" };
+        }
+      }
+    }
+    for (const one of change.outgoing) {
+      const { rehearsal } = one;
+      if (rehearsal && !await succeeds(() => gate.run(() => rehearse(rehearsal, options)))) spared.add(one);
+    }
+    if (signal.aborted) return { kind: "closed" };
+    const mutation = await gate.run(() => switchWorkload(change, spared, options));
+    for (const slot of change.incoming) puller.forget(pullKeyOf(slot));
+    return mutation.admitted ? mutation.value : { kind: "closed" };
+  });
+}
+
+/** Creates a container that no boot would start, and removes it, to find a missing secret before anything has stopped. */
+async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
+  const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
+  const rehearsal = { ...slot, owner: rehearsalOf(slot.owner), ...wanted && { wanted } };
+  const id = await createContainer(rehearsal, successorName(slot.owner), options);
+  await during("remove", () => options.engine.remove(id));
+}
+
+/**
+ * @param spared Old containers that could not be created again
+ * @throws {FleetError} if the engine is unreachable; the next pass resumes from what it finds
+ */
+async function switchWorkload(
+  change: ChangePlan,
+  spared: ReadonlySet<Outgoing>,
+  options: ChangeOptions,
+): Promise<Applied> {
+  const isRecorded = await options.begin();
+  const isRemoved = (one: Outgoing) =>
+    one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
+  const created = new Map<Incoming, string>();
+  let outcome: Applied = { kind: "closed" };
+  try {
+    if (await tryOut(change, isRemoved, created, options)) outcome = { kind: "done" };
+  } catch (error) {
+    if (!(error instanceof StepFailure)) throw error;
+    const { key, problem } = error;
+    // Only a fault of the new workload is a reason to wait long for the next try.
+    outcome = problem.reason === "StopFailed" || problem.reason === "RemoveFailed"
+      ? { kind: "failed", key, failure: problem }
+      : {
+        kind: "rolled-back",
+        key,
+        failure: { ...problem, error: bounded(`rolled back to the previous container: ${problem.error}`) },
+      };
+  }
+  if (outcome.kind === "done") {
+    await options.commit();
+    await settle(change, options);
+    return outcome;
+  }
+  await options.abandon(outcome);
+  // All at once, to fit in a drain. Podman 3 fails to stop a container that never ran.
+  await all([...created.values()].map((id) => succeeds(() => during("stop", () => options.engine.stop(id)))));
+  const isDown = !await settle(change, options);
+  return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
+}
+
+/**
+ * Finishes or undoes a switch, by the upkeep of its slots. What fails here is left to later passes.
+ *
+ * @returns false if every container that it tried to start has failed
+ */
+async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<boolean> {
+  const keys = new Set(slots.map(({ key }) => key));
+  const results: boolean[] = [];
+  for (let plans = 0; plans < SETTLE_PLANS_MAX; plans++) {
+    const due = options.replan(await list(options)).filter(({ key, steps }) => keys.has(key) && steps.length > 0);
+    for (const slot of due) {
+      const applied = await applySteps(slot, { ...options, gate: ADMITTED });
+      if (applied.kind === "unreachable") throw applied.error;
+      if (onlyRemoves(slot)) continue;
+      keys.delete(slot.key);
+      results.push(applied.kind !== "failed" || applied.failure.reason === "RemoveFailed");
+    }
+    if (!due.some(onlyRemoves)) break;
+  }
+  return results.length === 0 || results.includes(true);
+}
+
+function list({ deviceId, engine }: ChangeOptions): Promise<EngineContainer[]> {
+  return engine.list({ [LABELS.device]: deviceId, [LABELS.deploymentId]: null });
+}
+
+/**
+ * Stops all old containers before it starts a new one, so that ports and volumes can move between them.
+ *
+ * @param created Receives the IDs of the new containers
+ * @returns false if the signal aborted
+ */
+async function tryOut(
+  { hasTrial, incoming, outgoing }: ChangePlan,
+  isRemoved: (one: Outgoing) => boolean,
+  created: Map<Incoming, string>,
+  options: ChangeOptions,
+): Promise<boolean> {
+  const { engine, onProgress, signal } = options;
+  for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
+  await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
+  for (const { container, key } of outgoing.filter(isRemoved)) {
+    if (signal.aborted) return false;
+    await blaming(key, () => remove(container, options));
+  }
+  const missing = incoming.filter(({ started }) => started === undefined);
+  for (const slot of missing) {
+    if (signal.aborted) return false;
+    created.set(slot, await blaming(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
+  }
+  if (!hasTrial || incoming.length === 0) return true;
+  for (const [slot, id] of created) {
+    if (signal.aborted) return false;
+    onProgress();
+    if (slot.started === undefined) await blaming(slot.key, () => during("start", () => engine.start(id)));
+  }
+  options.onStarted();
+  return await areProven(created, options);
+}
+
+/** One that has exited is stopped too, or Podman would restart it by its policy. */
+async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
+  const stopping = () => during("stop", () => engine.stop(id));
+  await (phase === "running" ? stopping() : succeeds(stopping));
+  onProgress();
+}
+
+async function remove(container: EngineContainer, options: ApplyOptions): Promise<void> {
+  const removing = () => during("remove", () => options.engine.remove(container.id));
+  for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
+    options.onProgress();
+    if (await succeeds(removing)) return;
+    await stop(container, options);
+  }
+  await removing();
+}
+
+/**
+ * Waits until each new container has run for `provenMs` and passed its health check, if any, or has completed its job.
+ *
+ * @returns false if the signal aborted before a health check had a result
+ * @throws {StepFailure} if a container fails
+ */
+async function areProven(created: ReadonlyMap<Incoming, string>, options: ChangeOptions): Promise<boolean> {
+  const { clock, onProgress, provenMs, signal } = options;
+  const sinceMs = clock.monotonicMs();
+  let first: EngineContainer[] | undefined;
+  while (true) {
+    onProgress();
+    const containers = await list(options);
+    first ??= containers;
+    const runsMs = clock.monotonicMs() - sinceMs;
+    let isProven = true;
+    for (const [slot, id] of created) {
+      const [before, now] = [first, containers].map((found) => found.find((container) => container.id === id));
+      const verdict = verdictOn(slot, before, now, runsMs, provenMs);
+      if (typeof verdict === "object") throw new StepFailure(verdict.reason, verdict.error, slot.key);
+      isProven &&= verdict;
+    }
+    if (isProven) return true;
+    if (runsMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
+    // A health check can take longer than a drain allows.
+    else if (signal.aborted) return false;
+    else await pause(clock, WORKLOAD_SETTLE_MS, signal);
+  }
+}
+
+/** @returns whether a new container has proved itself, or its problem */
+function verdictOn(
+  { wanted }: Incoming,
+  first: EngineContainer | undefined,
+  container: EngineContainer | undefined,
+  runsMs: number,
+  provenMs: number,
+): boolean | Problem {
+  if (container === undefined) return { reason: "ContainerFailed", error: "was removed right after starting" };
+  if (container.phase === "exited") {
+    if (hasEnded(container, wanted) && container.exitCode === 0) return true;
+    return { reason: "ContainerFailed", error: `exited with code ${container.exitCode} right after starting` };
+  }
+  if (container.startedAtS !== first?.startedAtS) {
+    return { reason: "ContainerRestarts", error: "exited right after starting and was restarted by Podman" };
+  }
+  if (runsMs < provenMs) return false;
+  if (container.phase !== "running") {
+    return { reason: "ContainerFailed", error: `is ${container.state} right after starting` };
+  }
+  const { healthCheck } = containerContent(wanted);
+  if (healthCheck === undefined || container.health === "healthy") return true;
+  if (container.health !== "unhealthy" && runsMs <= longestStartMs(healthCheck)) return false;
+  return { reason: "ContainerUnhealthy", error: "did not pass its first health check" };
+}
+
+/** The longest a health check can take to produce its first result. */
+function longestStartMs({ intervalS, retries, startPeriodS, timeoutS }: ContentHealthCheck): number {
+  return (startPeriodS + (retries + 1) * (intervalS + timeoutS)) * 1_000;
+}
+
+/** Like `Promise.all`, but leaves no call running behind a failed one. */
+async function all(calls: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(calls);
+  await Promise.all(calls);
+}
+
+async function succeeds(step: () => Promise<unknown>): Promise<boolean> {
+  try {
+    await step();
+    return true;
+  } catch (error) {
+    if (!(error instanceof StepFailure)) throw error;
+    return false;
+  }
+}

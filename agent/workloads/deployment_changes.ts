@@ -1,0 +1,268 @@
+/**
+ * Keeps the deployments' records between passes, and runs their changes: it decides when one is due, follows its trial in
+ * the background, and remembers how it ended.
+ *
+ * @module
+ */
+import { bounded } from "../../contracts/formats.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { applyChange, type ChangeOptions, pullKeyOf } from "./apply_change.ts";
+import type { Applied } from "./apply_steps.ts";
+import type { Ownership } from "./container_labels.ts";
+import { abandoned, begun, committed, isGoingBack, type Observation, observed } from "./deployment_record.ts";
+import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
+import type { HeldState } from "./desired_state.ts";
+import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
+import { type ChangePlan, slotsAfter } from "./plan_change.ts";
+import { type ContainerPlan, isRemoved } from "./plan_containers.ts";
+import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
+import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
+
+/** Interval between checks of a workload that may still be taken back, in ms. Each check sees one restart at most. */
+const WATCH_LOOK_MS = 10_000;
+
+interface DeploymentChangesOptions {
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly backoff: SlotHistoryOptions;
+  /** Saves {@link DeploymentChanges.kept}. @returns whether it is on the disk */
+  readonly save: () => Promise<boolean>;
+  /** Called when a trial in the background has ended. Rejects if it met a defect. */
+  readonly onEnd: (ended: Promise<Applied>) => void;
+}
+
+/** A change whose new containers are being verified in the background. */
+export interface Trial {
+  readonly change: ChangePlan;
+  readonly ended: Promise<unknown>;
+  /** Restores the old workload. */
+  readonly cancel: () => void;
+}
+
+export class DeploymentChanges {
+  /** Failures of the slots that changes bring or drop. */
+  readonly attempts: SlotHistory;
+  readonly #options: DeploymentChangesOptions;
+  readonly #records = new Map<string, DeploymentRecord>();
+  readonly #trials = new Map<string, Trial>();
+
+  constructor(options: DeploymentChangesOptions) {
+    this.#options = options;
+    this.attempts = new SlotHistory(options.backoff);
+  }
+
+  /** Restores what the previous agent process saved. */
+  restore({ deployments = [], refusals }: KeptWorkloads): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.attempts.restore(refusals, nowMs);
+    for (const record of restoredRecords(deployments, nowMs)) this.#records.set(record.deploymentId, record);
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): Pick<KeptWorkloads, "deployments" | "refusals"> {
+    const deployments = recordsToKeep([...this.#records.values()], this.#options.clock.monotonicMs());
+    return { refusals: this.attempts.rollbacks, ...deployments.length > 0 && { deployments } };
+  }
+
+  /** By deployment ID. */
+  get records(): ReadonlyMap<string, DeploymentRecord> {
+    return this.#records;
+  }
+
+  /** By deployment ID. */
+  get trials(): ReadonlyMap<string, Trial> {
+    return this.#trials;
+  }
+
+  /** When the next check or retry is due; infinity if there is none. */
+  nextDueMs(nowMs: number): number {
+    const isWatching = [...this.#records.values()].some(({ watch }) => watch !== undefined);
+    return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
+  }
+
+  /**
+   * Takes over a plan's records, and cancels the trials of what is no longer desired.
+   *
+   * @param trials Those that ran when the containers were listed; the plan is stale for their deployments
+   * @returns whether a workload is now to be taken back, which takes another plan
+   */
+  observe(
+    held: HeldState,
+    plan: ContainerPlan,
+    trials: ReadonlyMap<string, Trial>,
+    restartsOf: (slot: SlotPlan) => number,
+  ): boolean {
+    const { clock, log } = this.#options;
+    const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
+    for (const [id, { cancel, change }] of trials) {
+      if (isRemoved(held, id) || (plan.deployments.get(id)?.revision ?? change.revision) !== change.revision) cancel();
+    }
+    for (const id of this.#records.keys()) if (!plan.deployments.has(id) && !trials.has(id)) this.#records.delete(id);
+    let isTakenBack = false;
+    for (const [id, { record }] of plan.deployments) {
+      if (trials.has(id)) continue;
+      const next = observed(record, observationOf(slots.get(id) ?? [], restartsOf), clock.monotonicMs());
+      this.#records.set(id, next);
+      if (next.takenBack === record.takenBack) continue;
+      isTakenBack = true;
+      if (next.takenBack) log.warn("taking a workload back", { deployment: next.name, error: next.takenBack.error });
+    }
+    // A rollback is forgotten only on proof that its change is no longer desired.
+    if (held.whole) this.attempts.observe(changesOf(plan, trials).flatMap(({ slots }) => slots), clock.monotonicMs());
+    return isTakenBack;
+  }
+
+  isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    const waits = (slot: SlotPlan) => this.attempts.waits(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs);
+    return isResumed || !isBlocked && !slots.some(waits);
+  }
+
+  /** @returns null if its trial continues in the background */
+  async apply(
+    change: ChangePlan,
+    options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted">,
+  ): Promise<Applied | null> {
+    const { clock, onEnd } = this.#options;
+    const { deploymentId, outgoing, workload } = change;
+    const cancelling = new AbortController();
+    const started = Promise.withResolvers<null>();
+    const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
+    let isRemembered = false;
+    const applying = applyChange(change, {
+      ...options,
+      begin: () => this.#update(deploymentId, (record) => begun(record, workload, running)),
+      commit: async () =>
+        void await this.#update(deploymentId, (record) => committed(record, workload, clock.monotonicMs())),
+      abandon: async (outcome) => {
+        // Saved together, or a power failure would bring the failed workload back at once.
+        this.#remember(change, outcome);
+        isRemembered = true;
+        await this.#update(deploymentId, abandoned);
+      },
+      onStarted: () => started.resolve(null),
+      signal: AbortSignal.any([options.signal, cancelling.signal]),
+    }).then((applied) => {
+      if (!isRemembered || applied.kind === "rolled-back" && applied.isDown) this.#remember(change, applied);
+      return applied;
+    });
+    const applied = await Promise.race([applying, started.promise]);
+    if (applied !== null) return applied;
+    const ended = applying.finally(() => this.#trials.delete(deploymentId));
+    this.#trials.set(deploymentId, { change, ended: ended.catch(() => {}), cancel: () => cancelling.abort() });
+    onEnd(ended);
+    return null;
+  }
+
+  /** @returns whether the record is on the disk */
+  async #update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
+    const record = this.#records.get(deploymentId);
+    if (record === undefined) throw new Error("a deployment without a record is being changed");
+    this.#records.set(deploymentId, change(record));
+    return await this.#options.save() && (this.kept.deployments ?? []).some((one) => one.deploymentId === deploymentId);
+  }
+
+  #remember({ slots }: ChangePlan, applied: Applied): void {
+    const { clock, log } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const fieldsOf = ({ container, deployment }: Ownership) => ({ deployment, container });
+    if (applied.kind === "done") {
+      this.attempts.retryStarts(nowMs);
+      for (const { key, owner, wanted } of slots) {
+        log.info("container changed", { ...fieldsOf(owner), steps: wanted === undefined ? "remove" : "replace" });
+        log.state(`change ${key}`, "change complete", fieldsOf(owner), "debug");
+      }
+    }
+    if (applied.kind !== "failed" && applied.kind !== "rolled-back") return;
+    const slot = slots.find(({ key }) => key === applied.key) ?? slots[0];
+    if (slot === undefined) return;
+    // If the old workload does not come back either, there is nothing left to protect from a retry.
+    const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
+    if (isRolledBack) this.attempts.rolledBack(slot, applied.failure, nowMs);
+    else this.attempts.failed(slot, applied.failure, nowMs);
+    const message = isRolledBack ? "new container failed, rolled back" : "cannot change the container";
+    log.state(`change ${slot.key}`, message, { ...fieldsOf(slot.owner), ...applied.failure }, "warn");
+  }
+
+  /**
+   * The status of each deployment, with the containers of a change in place of those that they replace.
+   *
+   * @param serving What is known about the slots in service
+   */
+  views(
+    held: HeldState,
+    plan: ContainerPlan,
+    trials: ReadonlyMap<string, Trial>,
+    serving: SlotFacts,
+  ): DeploymentView[] {
+    const changes = new Map(changesOf(plan, trials).map((change) => [change.deploymentId, change]));
+    const changing = new Set([...changes.values()].flatMap(({ slots }) => slots));
+    const slots = slotsAfter(plan.slots, [...changes.values()].filter(({ isGoingBack }) => !isGoingBack))
+      .filter(({ owner: { deploymentId } }) => held.entries.has(deploymentId) || isRemoved(held, deploymentId));
+    const replaced = new Map(
+      plan.slots.filter(({ owner }) => !trials.has(owner.deploymentId)).map((slot) => [slot.key, slot]),
+    );
+    const failureOf = (slot: SlotPlan) => {
+      const old = replaced.get(slot.key);
+      const [ofNew, ofOld] = [this.attempts.failureOf(slot), old ? serving.failureOf(old) : null];
+      if (ofNew === null) return changes.get(slot.owner.deploymentId)?.isBlocked ? ofOld : null;
+      if (ofOld?.reason !== "StartFailed") return ofNew;
+      return {
+        ...ofNew,
+        error: bounded(`${ofNew.error}; the previous container also failed to start: ${ofOld.error}`),
+      };
+    };
+    return deploymentViews(held, { ...plan, slots }, {
+      ...serving,
+      failureOf: (slot) => changing.has(slot) ? failureOf(slot) : serving.failureOf(slot),
+      restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
+      tried: (slot) => changing.has(slot) ? trials.has(slot.owner.deploymentId) : serving.tried(slot),
+      pulling: (slot) => serving.pulling(changing.has(slot) ? { ...slot, key: pullKeyOf(slot) } : slot),
+    }).map((view) =>
+      plan.leftAlone.has(view.deploymentId) ? view : this.#amended(view, changes.get(view.deploymentId))
+    );
+  }
+
+  /** Reports a workload that is taken back as failed, however well the previous one runs. */
+  #amended(view: DeploymentView, change: ChangePlan | undefined): DeploymentView {
+    const record = this.#records.get(view.deploymentId);
+    if (record?.takenBack === undefined) return view;
+    const { error } = record.takenBack;
+    if (!isGoingBack(record)) {
+      const since = view.error === undefined ? "" : `, where ${view.error}`;
+      return {
+        ...view,
+        phase: "failed",
+        reason: "RolledBack",
+        error: bounded(`${error}; rolled back to the previous workload${since}`),
+      };
+    }
+    const [failure] = (change?.slots ?? []).flatMap((slot) => this.attempts.failureOf(slot) ?? []);
+    const next = failure === undefined ? "going back to the previous workload" : `cannot go back: ${failure.error}`;
+    return { ...view, phase: "failed", reason: "ContainerRestarts", error: bounded(`${error}; ${next}`) };
+  }
+}
+
+/** The changes that are under way or still to come. */
+export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
+  return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
+}
+
+function observationOf(slots: readonly SlotPlan[], restartsOf: (slot: SlotPlan) => number): Observation {
+  const present = slots.flatMap((slot) =>
+    slot.state.kind === "present" && slot.wanted
+      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container }]
+      : []
+  );
+  const isSettled = present.length === slots.length && slots.every(({ steps }) => steps.length === 0);
+  const isIll = slots.some((slot) => restartsOf(slot) > 0) ||
+    present.some(({ container, wanted }) =>
+      hasEnded(container, wanted) ? !hasSucceeded(container) : wanted.healthCheck && container.health === "unhealthy"
+    );
+  const isWell = isSettled && slots.length > 0 &&
+    present.every(({ container, wanted }) =>
+      container.phase === "running" ? !wanted.healthCheck || container.health === "healthy" : hasSucceeded(container)
+    );
+  return { containers: present, isSettled, isHealthy: isIll ? false : isWell || undefined };
+}

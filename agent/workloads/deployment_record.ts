@@ -1,0 +1,206 @@
+/**
+ * What a device remembers about a deployment: the workload in service, the one before it, and a change under way. Pure.
+ *
+ * A workload that is not in service is kept as its specification and image IDs, never as containers, because Podman
+ * starts every container with the restart policy `always` at boot, even a stopped one.
+ *
+ * @module
+ */
+import { containerContent, rollsBack, sameContainers } from "../../contracts/container_content.ts";
+import { defined } from "../../contracts/defined.ts";
+import { canonicalDigest } from "../../contracts/digest.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { EngineContainer } from "../podman/port.ts";
+import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "./container_labels.ts";
+import type { HeldEntry } from "./desired_state.ts";
+import { type DeploymentRecord, STOPPED_MAX, type Workload } from "./kept_workloads.ts";
+
+/** How long after a change a workload that keeps crashing is taken back, in ms. */
+export const WATCH_MS = 10 * 60_000;
+/** How many restarts of one container within that time take it back. */
+const WATCH_RESTARTS_MAX = 3;
+
+/** One of the agent's containers. */
+export interface Owned {
+  readonly owner: Ownership;
+  readonly container: EngineContainer;
+}
+
+/** Undefined if the entry is unusable. */
+export function workloadOf({ generation, revision = 1, rollBack, schema, workload }: HeldEntry): Workload | undefined {
+  if (workload.kind !== "containers") return undefined;
+  const containers = [...workload.containers];
+  return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), containers };
+}
+
+/** Identifies a workload's content and revision. */
+export function revisionOf({ containers, revision }: Workload): string {
+  const contents = Object.fromEntries(containers.map((container) => [container.name, containerContent(container)]));
+  return canonicalDigest({ contents, revision });
+}
+
+/** Whether a container was created from a workload. */
+export function belongsTo({ containers, generation }: Workload, { owner }: Pick<Owned, "owner">): boolean {
+  const wanted = containers.find(({ name }) => name === owner.container);
+  return wanted !== undefined && matchesSpec(owner, specDigests(wanted), generation);
+}
+
+/** False for a container that still has its temporary name. */
+export function isNamed({ container, owner }: Owned): boolean {
+  return container.name === podmanName(owner);
+}
+
+/** Whether a container is in service, judged by its name alone. An older agent may have been about to rename it. */
+export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
+  if (isNamed(one)) return true;
+  if (switching !== undefined || isRehearsal(one.owner)) return false;
+  return own.every((other) => other === one || other.owner.container !== one.owner.container);
+}
+
+/** Whether the device has decided to take its workload back, and has yet to do so. */
+export function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
+  return takenBack !== undefined && watch !== undefined;
+}
+
+/**
+ * The workload that a deployment should change to, if any.
+ *
+ * @param desired Undefined while the desired state is unknown; only what the device has begun by itself continues then
+ */
+export function aimOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
+  if (record.takenBack !== undefined) return isGoingBack(record) ? record.previous : undefined;
+  if (desired === undefined) return record.switching?.next;
+  return record.current !== undefined && sameContainers(record.current, desired) ? undefined : desired;
+}
+
+/** Brings a record in line with the desired workload and with the containers, which an older agent may have changed. */
+export function reviewed(
+  kept: DeploymentRecord,
+  desired: Workload | undefined,
+  own: readonly Owned[],
+): DeploymentRecord {
+  let record = isOutdated(kept, desired, own) ? { deploymentId: kept.deploymentId, name: kept.name } : kept;
+  if (desired !== undefined) record = withDesired(record, desired, own);
+  const { current, switching } = record;
+  const aim = aimOf(record, desired);
+  if (switching?.next !== undefined && (aim === undefined || !sameContainers(aim, switching.next))) {
+    record = abandoned(record);
+  }
+  if (current === undefined) return record;
+  const found = own.filter((one) => one.container.imageId !== "" && belongsTo(current, one))
+    .map(({ container, owner }) => [owner.container, container.imageId] as const);
+  return { ...record, current: { ...current, imageIds: { ...current.imageIds, ...Object.fromEntries(found) } } };
+}
+
+function isOutdated({ current, switching }: DeploymentRecord, desired: Workload | undefined, own: readonly Owned[]) {
+  if (current === undefined) return false;
+  const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
+  const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
+  // A switch leaves the containers that the new workload has dropped for last.
+  if (switching !== undefined) return strangers.some(({ owner }) => containerOf(current, owner) !== undefined);
+  if (strangers.length > 0) return true;
+  return desired !== undefined && own.length === desired.containers.length &&
+    own.every((one) => belongsTo(desired, one)) && !sameContainers(current, desired);
+}
+
+export function containerOf(workload: Workload | undefined, { container }: Ownership): WorkloadContainer | undefined {
+  return workload?.containers.find(({ name }) => name === container);
+}
+
+function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Owned[]): DeploymentRecord {
+  const { current, switching, takenBack } = kept;
+  const isSame = current !== undefined && sameContainers(current, desired);
+  const isWithdrawn = isSame && !desired.rollBack;
+  if (!isWithdrawn && takenBack?.revision === revisionOf(desired)) return kept;
+  const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
+  if (isSame) return { ...record, current: { ...current, ...desired } };
+  // There is nothing to change from: this is the first workload, or the containers were made without a record.
+  const isFirst = own.length === 0 ||
+    current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
+  if (!isFirst || switching !== undefined) return record;
+  return defined({ ...record, current: desired, watch: undefined });
+}
+
+/** Identifies one run of a container. */
+export function runOf({ id, startedAtS }: EngineContainer): string {
+  return `${id}@${startedAtS}`;
+}
+
+/** The record of a switch that is about to stop these containers. */
+export function begun(record: DeploymentRecord, next: Workload, stopped: readonly EngineContainer[]): DeploymentRecord {
+  const runs = [...new Set([...record.switching?.stopped ?? [], ...stopped.map(runOf)])];
+  return { ...record, switching: { next, stopped: runs.slice(-STOPPED_MAX) } };
+}
+
+/** The record of a switch that is to be undone. */
+export function abandoned(record: DeploymentRecord): DeploymentRecord {
+  return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
+}
+
+/** The record of a switch whose new workload has passed its trial. */
+export function committed(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
+  const { current, deploymentId, name, takenBack } = record;
+  const done = { deploymentId, name, current: next, switching: { stopped: [] } };
+  if (takenBack !== undefined) return { ...done, takenBack };
+  const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
+  // A fix for a recent change inherits that change's way back.
+  const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
+  if (previous === undefined || sameContainers(previous, next)) return done;
+  return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
+}
+
+/** What a pass has seen of the workload in service. */
+export interface Observation {
+  readonly containers: readonly Owned[];
+  /** Undefined while it is neither, such as just after a boot. */
+  readonly isHealthy: boolean | undefined;
+  /** Whether its containers, and no others, are in place. */
+  readonly isSettled: boolean;
+}
+
+/** Notes the health of the workload in service, and decides whether to take it back. */
+export function observed(kept: DeploymentRecord, seen: Observation, nowMs: number): DeploymentRecord {
+  if (kept.switching?.next !== undefined) return kept;
+  const record = seen.isSettled ? defined({ ...kept, switching: undefined }) : kept;
+  if (record.current === undefined) return record;
+  const current = defined({ ...record.current, wasHealthy: seen.isHealthy ?? record.current.wasHealthy });
+  const { takenBack, watch } = record;
+  if (watch === undefined) return { ...record, current };
+  if (nowMs >= watch.endsMs) return defined({ ...record, current, watch: undefined, takenBack: undefined });
+  const containers = { ...watch.containers };
+  let crashing: string | undefined;
+  for (const { container: { id, startedAtS }, owner: { container: name } } of seen.containers) {
+    if (startedAtS === 0) continue;
+    const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
+    const hasRestarted = last?.id === id && last.startedAtS !== startedAtS;
+    const restarts = (last?.restarts ?? 0) + Number(hasRestarted);
+    containers[name] = { id, startedAtS, restarts };
+    if (hasRestarted && restarts >= WATCH_RESTARTS_MAX) crashing ??= name;
+  }
+  if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
+  const error = bounded(`${crashing}: kept crashing after the change`);
+  // If going back fails, it is tried again for as long as the crashes go on.
+  return {
+    ...record,
+    current,
+    watch: { endsMs: nowMs + WATCH_MS, containers },
+    takenBack: takenBack ?? { revision: revisionOf(current), error },
+  };
+}
+
+/** The IDs of the images that workloads need, whether or not a container has them. */
+export interface KeptImages {
+  /** Must stay: those in service, and the way back of a recent change. */
+  readonly needed: ReadonlySet<string>;
+  /** Those of earlier workloads, which only save an undo the download. */
+  readonly spare: ReadonlySet<string>;
+}
+
+export function keptImages(records: readonly DeploymentRecord[]): KeptImages {
+  const idsOf = (workload: Workload | undefined) => Object.values(workload?.imageIds ?? {});
+  return {
+    needed: new Set(records.flatMap((one) => [...idsOf(one.current), ...idsOf(one.watch && one.previous)])),
+    spare: new Set(records.flatMap(({ previous }) => idsOf(previous))),
+  };
+}
