@@ -85,7 +85,8 @@ export async function readRolloutSources(
     const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
       (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => places(resource, device));
     if (!isAffected) continue;
-    const isNew = !former.has(key);
+    // An imported resource is new to the store, but not to the devices.
+    const isNew = resourceIdentity(resource.metadata).uid === "";
     sources.set(
       key,
       isNew ? { record: undefined, entries: new Map(), vitals: new Map() } : await readSource(fleet, resource),

@@ -1,5 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { RESOURCE_KINDS } from "../../contracts/resource.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { releaseChange } from "../../fleet/releases/rollout.ts";
 import { currentRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
@@ -114,6 +115,9 @@ Deno.test("apply writes canaries, other devices, and then releases by priority, 
     plain,
     canary,
   ];
-  const { out } = await apply(await MemoryFleet.open(), "", ...inputs);
-  assertEquals(out.match(/(?<=\/)\w+/g), ["first", "plain", "high", "low", "web"]);
+  const fleet = await MemoryFleet.open();
+  assertEquals((await apply(fleet, "", ...inputs)).out.match(/(?<=\/)\w+/g), ["web", "low", "high", "plain", "first"]);
+  const stored = (await Promise.all(RESOURCE_KINDS.map((kind) => fleet.store.list(kind)))).flat()
+    .map(({ metadata }) => metadata).sort((a, b) => Number(a.resourceVersion) - Number(b.resourceVersion));
+  assertEquals(stored.map(({ name }) => name), ["first", "plain", "high", "low", "web"]);
 });

@@ -13,11 +13,13 @@ import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { printable } from "../../lib/printable.ts";
 import { indentedLines } from "../render/description.ts";
-import { note, withProgress } from "../render/terminal.ts";
+import { note, plainPaint, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import type { ChangeOptions } from "./confirm.ts";
 import { type FleetState, ofKind } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
+import { fleetImpact } from "./impact.ts";
+import { readRolloutSources, startLines } from "./rollout_preview.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";
 
@@ -95,6 +97,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     ...effectLines(affected),
     ...runs.map(({ label, targets }) => `${label}: upgrade and reboot ${named(targets)}`),
   ];
+  if (affected.length > 0 && restoredAt === undefined) lines.push(...await rolloutLines(fleet, handover, devices));
   const remark = (some: readonly DeviceEffects[], text: string) => {
     if (some.length > 0) lines.push(`${text}: ${named(some.map(idOf))}`);
   };
@@ -115,6 +118,13 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const impact = { newAttempts: count("upgrade"), workloadsChanged: count("remove", "replace", "start") };
   const systemUpgrades = new Set(runs.flatMap(({ targets }) => targets)).size;
   return { lines, total: impactText({ ...impact, downgrades: count("downgrade") }, systemUpgrades) };
+}
+
+/** Who would go first. After a restore the rollouts' records are too old to tell. */
+async function rolloutLines(fleet: FleetAccess, { before, ...handover }: Handover, devices: readonly DeviceEffects[]) {
+  const after = [...devices.map(({ device }) => device), ...handover.after.filter(({ kind }) => kind !== "Device")];
+  const sources = await readRolloutSources(fleet, { before, after });
+  return startLines(fleetImpact(before, after, [], fleet.nowMs(), sources).rollouts, plainPaint);
 }
 
 /** One line for each effect, the most harmful first. */

@@ -187,18 +187,28 @@ async function confirmNewTasks(request: ApplyRequest, context: CommandContext): 
 
 async function applyAll({ inputs, output }: ApplyRequest, { fleet, terminal }: CommandContext): Promise<void> {
   const results = new Map<ManifestInput, ApplyResult>();
+  let printed = 0;
+  /** In the order of the files, as far as they have been applied. */
+  const print = async (isLast: boolean) => {
+    for (; printed < inputs.length; printed++) {
+      const result = results.get(inputs[printed] as ManifestInput);
+      if (result === undefined && !isLast) return;
+      if (result === undefined) continue;
+      if (output === "table") await terminal.out(`${qualifiedName(result.kind, result.name)} ${result.action}\n`);
+      await printWarnings(result, terminal);
+    }
+  };
   const progress = () => `${results.size} of ${inputs.length} documents`;
   try {
     await withProgress(terminal, "applying", async (report) => {
       for (const input of inWriteOrder(inputs)) {
-        const result = await applyInput(fleet.store, input);
-        results.set(input, result);
+        results.set(input, await applyInput(fleet.store, input));
         report(progress());
-        if (output === "table") await terminal.out(`${qualifiedName(result.kind, result.name)} ${result.action}\n`);
-        await printWarnings(result, terminal);
+        await print(false);
       }
     });
   } finally {
+    await print(true);
     const inFileOrder = inputs.flatMap((input) => results.get(input) ?? []);
     if (output === "json") await terminal.out(printableJson({ dryRun: false, results: inFileOrder }));
     if (results.size > 0 && results.size < inputs.length) {
