@@ -13,6 +13,14 @@ import type { Life } from "./survival_index.ts";
 /** How long a canary may defer its attempt before the rollout is held, in ms. A busy updater is usually free by then. */
 export const CANARY_DEFERRAL_MAX_MS = 600_000;
 
+/** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
+const SOAK_DEFAULT_HEARTBEATS = 2;
+
+/** Half an interval less, so that jitter does not add a heartbeat. */
+export function defaultSoakMs(heartbeatIntervalMs: number): number {
+  return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
+}
+
 /** A device as a rollout sees it: how far it would be with the change if no gate held it back. */
 export interface Target {
   /** `due` needs an attempt. `waiting` cannot take one yet, for a reason that will pass, and `incapable` never can. */

@@ -3,8 +3,9 @@
  *
  * @module
  */
+import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
-import type { Target } from "./canaries.ts";
+import { defaultSoakMs, type Target } from "./canaries.ts";
 import { type Gate, gateOf } from "./gate.ts";
 import { type Change, currentRollout, nextRollout } from "./rollout.ts";
 
@@ -32,8 +33,7 @@ export function previewRollout(
   const record = nextRollout(currentRollout(change, stored, nowMs), {
     nowMs,
     change,
-    // No soak ends during a preview.
-    defaultSoakMs: Infinity,
+    defaultSoakMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS),
     candidates: change.settings.paused || targets.size === 0 ? undefined : where((target) => target.hasCanaryLabel),
     isReturn: targets.values().some((target) => target.hasRunBefore),
     target: (id) => targets.get(id),

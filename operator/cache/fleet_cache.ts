@@ -13,7 +13,14 @@ import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
-import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
+import {
+  type Beat,
+  type BeatHistory,
+  bootNumber,
+  isShared,
+  nextBeatHistory,
+  processNumber,
+} from "../../fleet/devices/shared_id.ts";
 import { heartbeatFacts, type HeartbeatReport, nextRestarts } from "../../fleet/devices/vitals.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
@@ -356,7 +363,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       binarySha256: info.binarySha256 && interner.text(info.binarySha256),
       blocked: info.blocked,
       hold: info.hold,
-      process: bootNumber(info.bootId + info.startedAt) >>> 2,
+      process: processNumber(info),
       boot: bootNumber(info.bootId) >>> 2,
       receivedAtMs: entry.receivedAtMs,
     });

@@ -16,7 +16,7 @@ import type { ResourceKind } from "../../contracts/resource.ts";
 import { type RolloutRecord, rolloutRecord } from "../../contracts/rollout.ts";
 import { WAVE_SIZE_MAX } from "../../contracts/wave_limits.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
-import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import { defaultSoakMs, isCanary, type Target } from "../../fleet/rollout/canaries.ts";
 import { isDecided, listedIn, stopsAll } from "../../fleet/rollout/gate.ts";
 import {
   type Change,
@@ -43,8 +43,6 @@ import { TaskReboots } from "./task_reboots.ts";
 
 /** How long one read of a resource is reused for the attempts of all devices, in ms. */
 export const RELEASE_REREAD_MS = 1_000;
-/** Default soak, in heartbeats after the upgrade: one could have been sent at the very start. */
-const SOAK_DEFAULT_HEARTBEATS = 2;
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
 /** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
@@ -247,8 +245,7 @@ export class Rollouts<R extends Resource> {
     return {
       nowMs: time.nowMs(),
       change,
-      // Half an interval less, so that jitter does not add a heartbeat.
-      defaultSoakMs: (SOAK_DEFAULT_HEARTBEATS - 0.5) * this.#kind.heartbeatIntervalMs(),
+      defaultSoakMs: defaultSoakMs(this.#kind.heartbeatIntervalMs()),
       candidates: candidates && new Map(candidates),
       isReturn: candidates !== undefined && unindexed !== NOBODY && this.#kind.isReturn(resource),
       target,
