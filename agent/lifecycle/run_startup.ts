@@ -16,6 +16,7 @@ import { readLastDrain } from "./drain.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
 import { type AgentPorts, Session } from "./session.ts";
 import { clockProblem, connectNats, openBuckets } from "./connect_nats.ts";
+import { tendingWorkloads } from "./offline_workloads.ts";
 import { type ReadinessReporter, RetryWindow, StartupError } from "./readiness.ts";
 import type { Starts } from "./starts.ts";
 
@@ -98,7 +99,8 @@ async function awaitPodman(
 
 async function openSession(options: StartupOptions, window: RetryWindow, signal: AbortSignal): Promise<Session> {
   const { config, facts, onBus, ports, reporter, starts } = options;
-  const { clock, connect, fileSystem, log } = ports;
+  const { clock, engine, fileSystem, log } = ports;
+  const connect = tendingWorkloads(ports.connect, config, ports, engine);
   const bus = await connectNats({ connect, window, reporter, clock }, signal);
   onBus(bus);
   warnOfClearLogin(bus, log);

@@ -13,8 +13,7 @@ import type { ProcessLock } from "../../lib/durable/process_lock.ts";
 import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Notifier } from "../../lib/systemd/notify.ts";
-import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
-import { exposedBinds } from "../podman/exposed_binds.ts";
+import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
@@ -27,11 +26,11 @@ import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
 import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
 import { viewsWithoutEngine } from "../workloads/deployment_view.ts";
 import { DesiredStateFollower } from "../workloads/desired_state_follower.ts";
-import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { StatusPublisher } from "../workloads/status_publisher.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
 import type { AgentBuckets, Connector } from "./connect_nats.ts";
+import { deviceOptions } from "./offline_workloads.ts";
 import type { ReadinessReporter } from "./readiness.ts";
 import type { TokenKeeper } from "./token_keeper.ts";
 import { LoopProgress } from "./watchdog.ts";
@@ -224,24 +223,13 @@ export class Session {
 
   #workloadLoop(): WorkloadLoop | null {
     const { config, ports } = this.#options;
-    const { bounds, deviceId, paths, podman } = config;
-    const { clock, engine, fileSystem, log, random } = ports;
-    if (engine === null) return null;
+    if (ports.engine === null) return null;
     return new WorkloadLoop({
-      deviceId,
-      engine,
-      exposedBinds: exposedBinds(config),
+      ...deviceOptions(config, ports, ports.engine),
       gate: this.gate,
       held: () => this.desired.held,
       statuses: this.statuses,
       blockers: this.#blockers,
-      clock,
-      log,
-      backoff: { random, retryMinMs: bounds.workloadRetryMinMs, retryMaxMs: bounds.workloadRetryMaxMs },
-      resyncMs: bounds.workloadResyncMs,
-      kept: new KeptWorkloadsFile(fileSystem, paths.keptWorkloads, log),
-      unusedImages: podman?.unusedImages ?? UNUSED_IMAGES_KEPT,
-      provenMs: bounds.containerProvenMs,
       onProgress: () => this.progress.record("workloads"),
     });
   }

@@ -137,7 +137,7 @@ podmanTest("a change that fails to run leaves the previous container running", a
   await desired.write([entryDocument(1, [app()])]);
   const agent = await fixture.startReady();
   await untilReported(fixture.operator, ["web-1 1 ready"]);
-  const before = (await list()).map(({ id }) => id);
+  const before = (await list()).map(({ labels }) => labels);
   const broken = [
     { reason: "StartFailed", error: "/bin/srve", changes: { command: ["/bin/srve"] } },
     { reason: "StartFailed", error: "nobody-here", changes: { user: "nobody-here" } },
@@ -147,10 +147,40 @@ podmanTest("a change that fails to run leaves the previous container running", a
     await desired.write([entryDocument(1, [app({ ...changes, restartPolicy: "no" })], index + 2)]);
     const [status] = await untilReported(fixture.operator, [`web-1 ${index + 2} failed ${reason}`]);
     assert(status?.error?.includes(error), status?.error);
-    assertEquals((await list()).map(({ id, phase }) => [id, phase]), before.map((id) => [id, "running"]));
+    assertEquals(
+      (await list()).map(({ labels, phase }) => [labels, phase]),
+      before.map((labels) => [labels, "running"]),
+    );
   }
   assertEquals(await agent.stop(), 0);
 });
+
+podmanTest(
+  "a stack that keeps crashing goes back to its images and volumes, though its tag has moved",
+  async (setting) => {
+    const { desired, fixture, list, podman } = setting;
+    const image = podman.registry.add("shop/app", podman.layer);
+    const old = [app({ image }), { ...app({ image }), name: "cache" }];
+    await desired.write([entryDocument(1, old)]);
+    const agent = await fixture.startReady();
+    await untilReported(fixture.operator, ["web-1 1 ready"]);
+    await podman.podman("exec", "web-1.cache", "/bin/sh", "-c", "echo kept >/anonymous/file");
+    const shown = async () =>
+      (await list()).map(({ imageId, labels, name, phase }) => ({ imageId, labels, name, phase }));
+    const before = await shown();
+    podman.registry.add("shop/app", [podman.layer, new Uint8Array(1_024)]);
+    const crashing = app({ image, pullPolicy: "always", command: ["/bin/sh", "-c", "sleep 2; exit 1"] });
+    await desired.write([entryDocument(1, [crashing, { ...app(), name: "store" }], 2)]);
+    await untilReported(fixture.operator, ["web-1 2 failed RolledBack"], undefined, 60_000);
+    assertEquals(await shown(), before);
+    assertEquals(
+      (await podman.podman("exec", "web-1.cache", "/bin/sh", "-c", "read line </anonymous/file; echo $line")).stdout
+        .trim(),
+      "kept",
+    );
+    assertEquals(await agent.stop(), 0);
+  },
+);
 
 podmanTest("an agent stopped at any moment of a change leaves a running container", async (setting) => {
   const { desired, fixture, list, podman } = setting;

@@ -1,0 +1,85 @@
+/**
+ * Runs the workload loop while an agent that has just started cannot reach NATS. Without a desired state the loop only
+ * sees through what the device has begun: it ends an interrupted switch, and takes back a recent change that keeps
+ * crashing. Either may be the very reason why the network is down.
+ *
+ * @module
+ */
+import { errorText } from "../../contracts/errors.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import type { Logger } from "../../lib/log.ts";
+import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
+import { exposedBinds } from "../podman/exposed_binds.ts";
+import type { ContainerEngine } from "../podman/port.ts";
+import { Blockers } from "../reporting/heartbeat.ts";
+import { NOTHING_HELD } from "../workloads/desired_state.ts";
+import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
+import { MutationGate } from "../workloads/mutation_gate.ts";
+import { WorkloadLoop } from "../workloads/workload_loop.ts";
+import type { Connector } from "./connect_nats.ts";
+
+interface Ports {
+  readonly clock: Clock;
+  readonly fileSystem: FileSystem;
+  readonly log: Logger;
+  readonly random: () => number;
+}
+
+/** The options of the workload loop that do not depend on NATS. */
+export function deviceOptions(config: AgentConfig, { clock, fileSystem, log, random }: Ports, engine: ContainerEngine) {
+  const { bounds, deviceId, paths, podman } = config;
+  return {
+    deviceId,
+    engine,
+    exposedBinds: exposedBinds(config),
+    clock,
+    log,
+    backoff: { random, retryMinMs: bounds.workloadRetryMinMs, retryMaxMs: bounds.workloadRetryMaxMs },
+    resyncMs: bounds.workloadResyncMs,
+    kept: new KeptWorkloadsFile(fileSystem, paths.keptWorkloads, log),
+    unusedImages: podman?.unusedImages ?? UNUSED_IMAGES_KEPT,
+    provenMs: bounds.containerProvenMs,
+  };
+}
+
+/** Runs the loop from the first failed attempt to connect until the last attempt has ended. */
+export function tendingWorkloads(
+  connect: Connector,
+  config: AgentConfig,
+  ports: Ports,
+  engine: ContainerEngine | null,
+): Connector {
+  if (engine === null) return connect;
+  return async (window) => {
+    const ending = new AbortController();
+    let running: Promise<void> | undefined;
+    try {
+      return await connect({
+        ...window,
+        onAttempt: (failed) => {
+          running ??= runOffline(deviceOptions(config, ports, engine), ending.signal);
+          window.onAttempt(failed);
+        },
+      });
+    } finally {
+      ending.abort();
+      // The loop that follows READY must be the only one. If this one hangs, the service manager restarts the agent.
+      await running;
+    }
+  };
+}
+
+async function runOffline(options: ReturnType<typeof deviceOptions>, signal: AbortSignal): Promise<void> {
+  try {
+    const { deployments = [] } = await options.kept.read();
+    if (!deployments.some(({ switching, watch }) => switching ?? watch)) return;
+    const gate = new MutationGate();
+    gate.open();
+    const unreported = { statuses: { show: () => {} }, blockers: new Blockers(), onProgress: () => {} };
+    await new WorkloadLoop({ ...options, ...unreported, gate, held: () => NOTHING_HELD }).run(signal);
+  } catch (error) {
+    // A defect here must not keep the agent from the network, where its fix is.
+    options.log.error("cannot tend the workloads without NATS", { error: errorText(error) });
+  }
+}
