@@ -121,9 +121,7 @@ export class Visit {
       this.read("buckets", (fleet) => fleet.bucketUsage()),
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
-      ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view, this.nowMs)].map((resource) =>
-        this.tally(resource)
-      ),
+      ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),
     ]);
     view.buckets = usage?.found ?? new Map();
     // While cut off, judge as of the last contact. Otherwise every passing deadline would blame the operator.

@@ -141,6 +141,24 @@ groups:
           command: "fleetctl status"
           runbook: docs/troubleshooting/alerts.md#sitesilent
 
+      - alert: HarmonyFleetReleaseDying
+        expr: max by (job, release, reason) (harmony_fleet_release_held{reason=~"DevicesSilent|DevicesRestarting"})
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Devices die after they take release {{ $labels.release }} ({{ $labels.reason }})"
+          command: "fleetctl release undo {{ $labels.release }}"
+          runbook: docs/troubleshooting/alerts.md#releasedying
+
+      - alert: HarmonyFleetDeploymentDying
+        expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "Devices die after they take deployment {{ $labels.deployment }} ({{ $labels.reason }})"
+          command: "fleetctl deployment undo {{ $labels.deployment }}"
+          runbook: docs/troubleshooting/alerts.md#deploymentdying
+
       - alert: HarmonyFleetReleaseFailing
         expr: |
           max by (job, release) (harmony_fleet_release_recent_devices{outcome="failed"}) >= 3
@@ -217,7 +235,7 @@ groups:
           runbook: docs/troubleshooting/alerts.md#credentialsexpiresoon
 
       - alert: HarmonyFleetReleaseHeld
-        expr: max by (job, release, reason) (harmony_fleet_release_held)
+        expr: max by (job, release, reason) (harmony_fleet_release_held{reason!~"DevicesSilent|DevicesRestarting"})
         for: 5m
         keep_firing_for: 5m
         labels: { severity: ticket }
@@ -226,12 +244,23 @@ groups:
           command: "fleetctl describe release {{ $labels.release }}"
           runbook: docs/troubleshooting/alerts.md#releaseheld
 
+      - alert: HarmonyFleetDeploymentHeld
+        expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason!~"DevicesSilent|DevicesRestarting"})
+        for: 5m
+        keep_firing_for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Deployment {{ $labels.deployment }} has stopped by itself ({{ $labels.reason }})"
+          command: "fleetctl describe deployment {{ $labels.deployment }}"
+          runbook: docs/troubleshooting/alerts.md#deploymentheld
+
       - alert: HarmonyFleetReleaseStuck
         expr: |
           max by (job, release) (harmony_fleet_release_devices{state="pending"}) > 0
           unless max by (job, release) (harmony_fleet_release_devices{state="upgrading"}) > 0
           unless max by (job, release) (changes(harmony_fleet_release_devices{state="current"}[5m])) > 0
           unless max by (job, release) (harmony_fleet_release_awaiting_canaries) == 1
+          unless max by (job, release) (harmony_fleet_release_soaking) == 1
           unless max by (job, release) (harmony_fleet_release_paused) == 1
           unless max by (job, release) (harmony_fleet_release_held)
         for: 1h
@@ -295,7 +324,7 @@ groups:
           runbook: docs/troubleshooting/alerts.md#devicesunhealthy
 
       - alert: HarmonyFleetResourceUnhealthy
-        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|RunFailed"})
+        expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed"})
         for: 1h
         keep_firing_for: 5m
         labels: { severity: ticket }

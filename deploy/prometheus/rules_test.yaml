@@ -133,6 +133,35 @@ tests:
               command: fleetctl release pause over
               runbook: docs/troubleshooting/alerts.md#releasefailing
 
+  - name: dying devices page at once, and other holds open a ticket
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_release_held{release="dead",reason="DevicesSilent"}', values: 1x5 }
+      - { series: 'harmony_fleet_release_held{release="stopped",reason="WaveFailed"}', values: 1x5 }
+      - { series: 'harmony_fleet_deployment_held{deployment="loop",reason="DevicesRestarting"}', values: 1x5 }
+      - { series: 'harmony_fleet_deployment_held{deployment="shop",reason="CanaryFailed"}', values: 1x5 }
+    promql_expr_test:
+      - expr: count by (release, deployment) (ALERTS{severity="ticket", alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{release="stopped"}', value: 1 }, { labels: '{deployment="shop"}', value: 1 }]
+    alert_rule_test:
+      - alertname: HarmonyFleetReleaseDying
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: { release: dead, reason: DevicesSilent, severity: page }
+            exp_annotations:
+              summary: Devices die after they take release dead (DevicesSilent)
+              command: fleetctl release undo dead
+              runbook: docs/troubleshooting/alerts.md#releasedying
+      - alertname: HarmonyFleetDeploymentDying
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: { deployment: loop, reason: DevicesRestarting, severity: page }
+            exp_annotations:
+              summary: Devices die after they take deployment loop (DevicesRestarting)
+              command: fleetctl deployment undo loop
+              runbook: docs/troubleshooting/alerts.md#deploymentdying
+
   - name: a release is stuck only if nothing explains the wait
     interval: 1m
     input_series:
@@ -142,6 +171,8 @@ tests:
       - { series: 'harmony_fleet_release_devices{release="soaking",state="pending"}', values: 1x60 }
       - { series: 'harmony_fleet_release_devices{release="paused",state="pending"}', values: 1x60 }
       - { series: 'harmony_fleet_release_devices{release="held",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_devices{release="wave",state="pending"}', values: 1x60 }
+      - { series: 'harmony_fleet_release_soaking{release="wave"}', values: 1x60 }
       - { series: 'harmony_fleet_release_devices{release="away",state="pending_silent"}', values: 1x60 }
       - { series: 'harmony_fleet_release_devices{release="busy",state="upgrading"}', values: 1x60 }
       - { series: 'harmony_fleet_release_devices{release="quick",state="current"}', values: 0x30 1x30 }

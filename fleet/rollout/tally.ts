@@ -108,6 +108,10 @@ export class Tally<Count extends string = never> {
       : bounded(`${this.#latestError.deviceId}: ${this.#latestError.error}`);
   }
 
+  failedWith(reason: string): number {
+    return this.#failures.get(reason)?.size ?? 0;
+  }
+
   /** @param timedOut Devices that count as failed because they reported no result in time */
   reasons(timedOut = 0): FailureReason[] {
     const reasons = Array.from(this.#failures, ([reason, failures]): FailureReason => {

@@ -66,7 +66,7 @@ const WORDING: Readonly<Record<DeviceProblemCode, Wording>> = {
   ReleaseFailing: {
     what: "A release has failed on",
     next: "It is not retried automatically",
-    unless: ["ReleaseFailing", "ReleaseHeld"],
+    unless: ["ReleaseFailing", "ReleaseHeld", "ReleaseDying"],
   },
   DevicesIneligible: {
     what: "A release cannot be installed on",

@@ -43,7 +43,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
   ];
   for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
   let offlinePending: Map<string, number> | undefined;
-  for (const { metadata, status } of talliedDeployments(view, fleet.nowMs())) {
+  for (const { metadata, status } of talliedDeployments(view)) {
     const { uid } = resourceIdentity(metadata);
     if (!status?.failed) {
       offlinePending ??= await readOfflinePending(view, fleet);

@@ -6,11 +6,15 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { Liveness } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
+import { deploymentState } from "../deployments/kind.ts";
 import type { Tone } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 import { releaseState } from "../releases/kind.ts";
+import { unprovenState } from "../rollout/conditions.ts";
 import { type CommonTrait, Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { withControlPlane } from "./control_plane_findings.ts";
 import { deviceFindings } from "./device_findings.ts";
@@ -25,7 +29,7 @@ import { taskFindings } from "./task_findings.ts";
 /** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
 const PACE_WINDOW_MS = 30 * 60_000;
 
-/** The progress of a release or a run. */
+/** The progress of a release, a deployment or a run. */
 export interface Activity {
   /** As in a {@link Finding}. */
   readonly subject: string;
@@ -64,13 +68,16 @@ export interface StatusReport {
 /** `nowMs` is the broker's time. */
 export function statusReport(view: FleetView, nowMs: number): StatusReport {
   const findings = withControlPlane(allFindings(view, nowMs), view.controlPlane, nowMs);
-  const releases = [...view.releases.values()].filter(({ metadata }) => {
+  const releases = [...view.releases.values()].filter(({ metadata, status }) => {
     const { pending, upgrading } = view.releaseCounts.countsOf(metadata.name);
-    return pending + upgrading > 0;
+    return pending + upgrading > 0 || unprovenState(status?.rollout) === "Soaking";
   });
+  const deployments = [...view.deployments.values()]
+    .filter(({ status }) => status?.pending || unprovenState(status?.rollout) === "Soaking");
   const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
   const underWay = [
     ...releases.map((release) => releaseActivity(view, release, nowMs)),
+    ...deployments.map((deployment) => deploymentActivity(view, deployment, nowMs)),
     ...runs.map((run) => runActivity(view, run, nowMs)),
   ].sort(bySubject);
   const upcoming = [
@@ -118,6 +125,23 @@ export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: n
     ...counts,
     canariesDoneAt,
     ...course(tally, startedAt, remaining, nowMs),
+  };
+}
+
+export function deploymentActivity(view: FleetView, deployment: FleetDeployment, nowMs: number): Activity {
+  const { metadata, status } = deployment;
+  const { failed = 0, pending = 0, ready: succeeded = 0, rollout, targets = 0 } = status ?? {};
+  const { openedAt, rule, startedAt = metadata.creationTimestamp } = rollout ?? {};
+  const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? new Tally();
+  const isWithCanaries = rule === "CanariesFirst" && openedAt === undefined;
+  return {
+    subject: `deployment/${metadata.name}`,
+    state: deploymentState(deployment),
+    targets,
+    succeeded,
+    failed,
+    canariesDoneAt: rule === "CanariesFirst" ? openedAt : undefined,
+    ...course(tally, startedAt, isStopped(deployment) || isWithCanaries ? 0 : pending, nowMs),
   };
 }
 

@@ -50,7 +50,7 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Conflict: "Conflict",
   Paused: "ReleasePaused",
   Held: "ReleaseHeld",
-  Dying: "ReleaseFailing",
+  Dying: "ReleaseDying",
 };
 
 export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> = {
@@ -67,9 +67,9 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   NoTargets: "NoTargets",
   NotAccepted: "NotAccepted",
   Degraded: "DeploymentFailing",
-  Paused: "DeploymentStuck",
-  Held: "DeploymentStuck",
-  Dying: "DeploymentFailing",
+  Paused: "DeploymentPaused",
+  Held: "DeploymentHeld",
+  Dying: "DeploymentDying",
 };
 
 /** The deadline ends every run that is under way. */

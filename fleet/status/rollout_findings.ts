@@ -10,11 +10,12 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, kebab, someNames } from "../display/format.ts";
-import { effectiveHold, problemText, releaseState } from "../releases/kind.ts";
+import { problemText, releaseState } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
+import { changeTitle, holdFinding, holdOn } from "./hold_findings.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
@@ -41,33 +42,20 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** Whether a release starts no more upgrades. */
-export function isStopped({ spec, status }: AgentRelease): boolean {
-  return spec.paused || status?.rollout?.hold !== undefined;
+/** Whether no more devices get the change. */
+export function isStopped({ spec, status }: AgentRelease | FleetDeployment): boolean {
+  return spec.paused === true || status?.rollout?.hold !== undefined;
 }
 
 function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
-  const { metadata: { name }, spec, status } = release;
+  const { metadata: { name }, spec } = release;
   const subject = `release/${name}`;
   const counts = view.releaseCounts.countsOf(name);
   const tally = view.releaseCounts.of(name);
   const why = failureLines(tally, undefined);
-  const hold = effectiveHold(status);
-  if (hold !== undefined) {
-    // It has stopped by itself, which is why nobody needs to get up.
-    yield {
-      code: "ReleaseHeld",
-      urgent: false,
-      subject,
-      what: `Version ${spec.version} is held at ${counts.current} of ${counted(counts.targets, "device")}`,
-      why: [`${hold.reason}: ${hold.message}`, ...why],
-      since: conditionOf(release, "Held")?.lastTransitionTime,
-      next:
-        `No more devices get it until the cause is gone, or someone runs '${shell`fleetctl release proceed ${name}`}'`,
-      command: shell`fleetctl describe release ${name}`,
-    };
-    return;
-  }
+  const hold = holdFinding(release, why);
+  if (hold !== undefined) yield hold;
+  if (holdOn(release) !== undefined) return;
   const { failed, succeeded } = tally;
   // Quarantined devices have a finding of their own.
   if (failed.size === counts.quarantined) return;
@@ -87,7 +75,8 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
     }`,
     why,
     since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
-    next: `${spreading}; failed ones are not retried automatically`,
+    next:
+      `${spreading}; failed ones are not retried automatically, and '${shell`fleetctl release undo ${name}`}' takes it back`,
     command: urgent
       ? shell`fleetctl release pause ${name}`
       : shell`fleetctl release devices ${name} --phase ${kebab(worst)}`,
@@ -137,7 +126,8 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
     };
   }
   const online = view.releaseCounts.of(name).count("due");
-  if (state !== "Waiting" || online === 0) return;
+  // A soak may be as long as the spec says.
+  if (state !== "Waiting" || online === 0 || isSoaking(release)) return;
   const { failed, succeeded } = view.releaseCounts.of(name);
   const sinceMs = Math.max(
     Date.parse(progressingSince ?? creationTimestamp),
@@ -156,36 +146,60 @@ function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Gene
   };
 }
 
+export function isSoaking({ status }: AgentRelease | FleetDeployment): boolean {
+  const { soaking, waves = [] } = status?.rollout ?? {};
+  return Boolean(soaking) && waves.some((wave) => wave.soaking);
+}
+
 function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs: number): Generator<Finding> {
   const { metadata: { creationTimestamp, name }, status } = deployment;
   // Failures count while other devices are still being placed, as they do for the alert.
-  if (!status?.failed || !["Degraded", "Placing"].includes(deploymentState(deployment))) return;
-  const { failed, lastError, targets } = status;
+  if (status === undefined || ["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return;
+  const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
+  const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
+  const hold = holdFinding(deployment, why);
+  if (hold !== undefined) yield hold;
+  const rolledBack = Math.min(status.failed, tally?.failedWith("RolledBack") ?? 0);
+  const failed = status.failed - rolledBack;
   const since = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
-  yield {
-    code: "DeploymentFailing",
-    urgent: failed >= URGENT_DEVICES_MIN && 100 * failed > DEPLOYMENT_FAILING_PERCENT * targets &&
-      nowMs - Date.parse(since) >= DEPLOYMENT_FAILING_AFTER_MS,
+  const urgent = failed >= URGENT_DEVICES_MIN && 100 * failed > DEPLOYMENT_FAILING_PERCENT * status.targets &&
+    nowMs - Date.parse(since) >= DEPLOYMENT_FAILING_AFTER_MS;
+  // A hold has said why, but does not bring back containers that are down.
+  if (hold !== undefined && (hold.urgent || !urgent)) return;
+  const common = {
     subject: `deployment/${name}`,
-    what: `${failed} of ${counted(targets, "device")} cannot run it`,
-    why: failureLines(view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid), lastError),
+    why,
     since,
-    next: "Containers that are already running stay up, and devices retry by themselves where that can help",
     command: shell`fleetctl deployment devices ${name} --phase failed`,
   };
+  const [targets, undo] = [counted(status.targets, "device"), shell`fleetctl deployment undo ${name}`];
+  if (failed > 0) {
+    yield {
+      ...common,
+      code: "DeploymentFailing",
+      urgent,
+      what: `${status.failed} of ${targets} cannot run it`,
+      next:
+        `Running containers stay up, and devices retry where that can help; if a change is to blame, '${undo}' takes it back`,
+    };
+  } else if (rolledBack > 0) {
+    yield {
+      ...common,
+      code: "DeploymentRolledBack",
+      urgent: false,
+      what: `${changeTitle(deployment)} was rolled back on ${rolledBack} of ${targets}`,
+      next: `They run the previous workload, and do not try this one again; '${undo}' takes it back everywhere`,
+    };
+  }
 }
 
-/** The deployments whose findings need what their devices report. */
-export function talliedDeployments({ deployments }: FleetView, nowMs: number): FleetDeployment[] {
-  return [...deployments.values()].filter((deployment) => {
-    const { metadata, status } = deployment;
-    const since = conditionOf(deployment, "Progressing")?.lastTransitionTime ?? metadata.creationTimestamp;
-    return status?.failed || (status?.pending && nowMs - Date.parse(since) >= DEPLOYMENT_STUCK_AFTER_MS);
-  });
+/** The deployments whose findings and curves need what their devices report. */
+export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
+  return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending);
 }
 
 function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Generator<Finding> {
-  const { metadata, status } = deployment;
+  const { metadata, spec, status } = deployment;
   const common = { subject: `deployment/${metadata.name}`, urgent: false };
   if (deploymentState(deployment) === "NoTargets") {
     yield {
@@ -196,6 +210,17 @@ function* deploymentObstacles(deployment: FleetDeployment, view: FleetView): Gen
       since: undefined,
       next: "It starts on a device as soon as one matches",
       command: shell`fleetctl describe deployment ${metadata.name}`,
+    };
+  }
+  if (spec.paused && status?.waiting) {
+    yield {
+      ...common,
+      code: "DeploymentPaused",
+      what: `${counted(status.waiting, "device")} waiting`,
+      why: ["The deployment is paused; its history says by whom"],
+      since: conditionOf(deployment, "Progressing")?.lastTransitionTime,
+      next: `Nothing starts until someone runs '${shell`fleetctl deployment resume ${metadata.name}`}'`,
+      command: shell`fleetctl deployment history ${metadata.name}`,
     };
   }
   const { stuck = [] } = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? {};

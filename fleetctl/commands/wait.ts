@@ -8,6 +8,7 @@ import { FleetError } from "../../contracts/errors.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import { isTerminalRun } from "../../contracts/task_run.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../../fleet/conditions.ts";
+import { deploymentState } from "../../fleet/deployments/kind.ts";
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import { releaseProgress } from "../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../fleet/resource_store.ts";
@@ -37,7 +38,7 @@ const HELP = `
 For this command, --timeout limits the whole wait: 90s, 10m, 1h30m or 2d, or 0 to check once.
 By default there is no limit.
 
-Exits with ${EXIT.blocked} as soon as a release is held or a task has failed, and with ${EXIT.unfinished} on a timeout.
+Exits with ${EXIT.blocked} as soon as a release or deployment is held or a task has failed, and with ${EXIT.unfinished} on a timeout.
 
 Examples:
   fleetctl wait release/agent-1-5 --for condition=Ready --timeout 2h
@@ -252,10 +253,16 @@ function among(names: readonly string[], given: string): string {
   throw new InvalidArgumentError(`Expected one of ${names.join(", ")}${suggestion(given, names) || "."}`);
 }
 
+/** Whether it will not get ready unless somebody acts. Devices retry a deployment, so its failures alone do not count. */
+function isBlocked(resource: Resource): boolean {
+  if (resource.kind === "AgentRelease") return releaseProgress(resource) === "blocked";
+  return resource.kind === "FleetDeployment" && ["Held", "Paused"].includes(deploymentState(resource));
+}
+
 /** @param resource Undefined if it does not exist */
 function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): Verdict {
-  const verdict = (isMet: boolean, text: string, isBlocked = false): Verdict => (
-    { state: isMet ? "met" : isBlocked ? "blocked" : "waiting", text }
+  const verdict = (isMet: boolean, text: string, isFinal = false): Verdict => (
+    { state: isMet ? "met" : isFinal ? "blocked" : "waiting", text }
   );
   if (resource === undefined) return verdict(goal.kind === "delete", "it does not exist");
   if (goal.kind === "create" || goal.kind === "delete") return verdict(goal.kind === "create", "it exists");
@@ -272,8 +279,7 @@ function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): 
   }
   const found = status?.conditions?.find(({ type }) => type === goal.type);
   const text = found ? `${found.type} is ${found.status}: ${found.message}` : `it has no condition ${goal.type}`;
-  const isHeld = resource.kind === "AgentRelease" && goal.type === "Ready" && goal.status === "True" &&
-    releaseProgress(resource) === "blocked";
+  const isHeld = goal.type === "Ready" && goal.status === "True" && isBlocked(resource);
   const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
   if (stalled !== undefined && goal.type === "Ready" && goal.status === "True" && !isHeld) {
     return verdict(false, stalled.message, true);

@@ -2,6 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { Condition } from "../../contracts/resource.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { endedStatus, runSpec } from "../../testing/samples/task_samples.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
@@ -89,6 +90,20 @@ Deno.test("wait gives up on a task that has failed, unless that is the goal", as
   assertEquals(code, EXIT.blocked);
   assertStringIncludes(out, "CanaryFailed");
   assertEquals((await runLine(fleet, "wait task/t --for jsonpath={.status.phase}=Failed")).code, EXIT.ok);
+});
+
+Deno.test("wait gives up on a held deployment, and keeps waiting for one whose devices retry", async () => {
+  const fleet = await MemoryFleet.open();
+  const status = { targets: 2, ready: 0, failed: 1, pending: 1, observedGeneration: 1, conditions: ready("False") };
+  await fleet.deployment("retrying", {}, status);
+  await fleet.deployment("held", {}, { ...status, rollout: heldRollout("DevicesSilent") });
+  assertEquals(
+    (await runLine(fleet, "wait deployment/retrying --for condition=Ready --timeout 0")).code,
+    EXIT.unfinished,
+  );
+  const { code, out } = await runLine(fleet, "wait deployment/held --for condition=Ready");
+  assertEquals(code, EXIT.blocked);
+  assertStringIncludes(out, "fleetctl deployment undo held");
 });
 
 Deno.test("wait says what it timed out on", async () => {

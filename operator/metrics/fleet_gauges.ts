@@ -6,14 +6,15 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { isTerminalRun, type TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
-import { effectiveHold } from "../../fleet/releases/kind.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
 import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
+import { holdOn } from "../../fleet/status/hold_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
-import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
+import { isSoaking, RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
 import { reportedRuns, reportedSkip } from "../../fleet/status/task_findings.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { DeploymentCache } from "../cache/deployment_cache.ts";
@@ -69,8 +70,7 @@ function releases({ fleet, nowMs }: FleetState): string[] {
   // first scrape, which `delta()` would miss.
   const recent = (events: Timeline) => events.countFrom(nowMs - RELEASE_FAILING_WINDOW_MS);
   const active = [...fleet.releases].filter(({ metadata }) => counts.countsOf(metadata.name).targets > 0);
-  const each = (samples: (name: string, release: AgentRelease) => Sample[]) =>
-    active.flatMap((release) => samples(release.metadata.name, release));
+  const each = (samples: (name: string) => Sample[]) => active.flatMap(({ metadata }) => samples(metadata.name));
   return [
     gauge(
       "release_devices",
@@ -102,29 +102,42 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       "Devices quarantined within the last hour, by the release that caused it.",
       quarantines.keys.map((release) => [{ release }, recent(quarantines.of(release).failed)]),
     ),
-    gauge("release_paused", "Whether a release is paused.", each((release, { spec }) => [[{ release }, spec.paused]])),
+    ...rollouts("release", active),
+  ];
+}
+
+function rollouts(noun: "release" | "deployment", resources: readonly (AgentRelease | FleetDeployment)[]): string[] {
+  const each = (value: (resource: AgentRelease | FleetDeployment) => number | boolean) =>
+    resources.map((resource): Sample => [{ [noun]: resource.metadata.name }, value(resource)]);
+  return [
+    gauge(`${noun}_paused`, `Whether a ${noun} is paused.`, each(({ spec }) => spec.paused ?? false)),
     gauge(
-      "release_awaiting_canaries",
-      "Whether a release's canaries have yet to pass.",
-      each((
-        release,
-        { status },
-      ) => [[{ release }, status?.rollout !== undefined && status.rollout.openedAt === undefined]]),
+      `${noun}_awaiting_canaries`,
+      `Whether a ${noun}'s canaries have yet to pass.`,
+      each(({ status }) => status?.rollout !== undefined && status.rollout.openedAt === undefined),
+    ),
+    gauge(`${noun}_soaking`, `Whether the first wave of a ${noun} is in its soak.`, each(isSoaking)),
+    gauge(
+      `${noun}_dying_devices`,
+      `Devices that fell silent or keep restarting since they took a ${noun}, once they are more than bad luck.`,
+      each(({ status }) => status?.rollout?.dying ?? 0),
     ),
     gauge(
-      "release_held",
-      "1 for a release that a canary or the brake has stopped.",
-      each((release, { status }) => withReason({ release }, effectiveHold(status))),
+      `${noun}_held`,
+      `1 for a ${noun} that has stopped by itself.`,
+      resources.flatMap((resource) => withReason({ [noun]: resource.metadata.name }, holdOn(resource))),
     ),
   ];
 }
 
 function deployments({ deployments: { counts, deployments } }: FleetState): string[] {
-  const samples = [...deployments].flatMap(({ generation, name, uid }) => {
+  const known = [...deployments];
+  const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
+  const samples = known.flatMap(({ generation, name, uid }) => {
     const { targets, ...states } = counts.countsOf(uid, generation);
     return targets === 0 ? [] : byState({ deployment: name }, states);
   });
-  return [gauge("deployment_devices", "A deployment's targets by state.", samples)];
+  return [gauge("deployment_devices", "A deployment's targets by state.", samples), ...rollouts("deployment", active)];
 }
 
 function runs({ nowMs, tasks }: FleetState): string[] {

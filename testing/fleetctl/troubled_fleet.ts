@@ -6,17 +6,25 @@
 import { BUCKETS, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import type { Condition } from "../../contracts/resource.ts";
+import type { HoldReason, RolloutStatus } from "../../contracts/rollout.ts";
 import type { SystemUpgradePhase } from "../../contracts/system_upgrade.ts";
 import type { TaskRunStatus } from "../../contracts/task_run.ts";
 import { leftOutDocuments, planDocuments } from "../../fleet/tasks/plan.ts";
 import { ago, FLEET_NOW_MS, type MemoryFleet, sampleDeviceStatus } from "./memory_fleet.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../scripted/scripted_system.ts";
+import { digest } from "../samples/operator_samples.ts";
 import { RUN_ID, runSpec } from "../samples/task_samples.ts";
 
 export const MINUTE_MS = 60_000;
 
 export function conditionSince(type: string, status: Condition["status"], minutes: number): Condition {
   return { type, status, reason: "Sample", message: "the cause", lastTransitionTime: ago(minutes * MINUTE_MS) };
+}
+
+export function heldRollout(reason: HoldReason): RolloutStatus {
+  const hold = { id: "1", reason, device: "d1", message: "the cause" };
+  const [identity, startedAt] = [digest("a"), ago(30 * MINUTE_MS)];
+  return { identity, rule: "AllAtOnce", startedAt, openedAt: startedAt, canaries: 0, canariesPassed: 0, hold };
 }
 
 /** Stores the devices `<prefix>-1` and up. */

@@ -40,6 +40,9 @@ export class ModelDevice {
   binarySha256: string | undefined;
   arch = "x86_64";
   form = "script";
+  bootId = "b";
+  /** Whether its heartbeats say that the agent has been running for long. */
+  isSteady = true;
   startedAtMs = 0;
   readonly executed: AgentUpgradeAttempt[] = [];
   running: { readonly attempt: AgentUpgradeAttempt; leftS: number } | undefined;
@@ -52,8 +55,8 @@ export class ModelDevice {
     this.startedAtMs = this.world.clock.nowMs();
     this.#ageS = 0;
     const at = new Date(this.startedAtMs).toISOString();
-    const { arch, binarySha256, form } = this;
-    const machine = { arch, binarySha256, form, os: { name: "Debian", version: "12", kernel: "6" }, bootId: "b" };
+    const { arch, binarySha256, bootId, form } = this;
+    const machine = { arch, binarySha256, form, os: { name: "Debian", version: "12", kernel: "6" }, bootId };
     const state = {
       updater: { version: "1.0.0", capabilities: ["https"] },
       step: "ready",
@@ -83,7 +86,11 @@ export class ModelDevice {
     const deferred = this.defers && intent
       ? { attemptId: intent.attemptId, reason: "DiskLow", since: beat.at }
       : undefined;
-    this.#put(BUCKETS.deviceHeartbeat, { ...beat, deferred });
+    this.#put(BUCKETS.deviceHeartbeat, {
+      ...beat,
+      deferred,
+      uptimeMs: this.isSteady ? beat.uptimeMs : this.#ageS * 1_000,
+    });
   }
 
   #finish(attempt: AgentUpgradeAttempt): void {
