@@ -65,7 +65,7 @@ Deno.test("a dry run says what a deletion would do, and deletes nothing", async 
       `Delete fleetdeployment/web (dry run): this would change containers on 1 device ${groups}\n`,
       `Delete device/d1 (dry run): this would change containers on 1 device ${groups}\n`,
       `Delete agentrelease/newest (dry run): this would start an upgrade on 2 devices ${groups}\n` +
-      "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices (d1, d2)\n",
+      "  agentrelease/earlier: no canaries, so the first wave soaks: 2 devices\n",
     ],
   );
   assertEquals([(await fleet.store.list("Device")).length, (await fleet.store.list("AgentRelease")).length], [2, 2]);

@@ -31,9 +31,10 @@ import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 export interface RolloutStart {
   readonly kind: StagedKind;
   readonly name: string;
-  /** The devices that would start at once, as canaries or in their wave. */
+  /** The canaries that would start at once. */
   readonly canaries: readonly string[];
-  readonly wave: readonly string[];
+  /** How many would start at once in their wave. The operator takes them in the order in which it comes to them. */
+  readonly wave: number;
   /** How many would start at once because they have run it well before. */
   readonly returning: number;
   /** How many would wait only for a slot of `maxInFlight`. */
@@ -211,7 +212,7 @@ function predictStart(
     kind: resource.kind,
     name: resource.metadata.name,
     canaries: canaries.sort(),
-    wave: wave.sort(),
+    wave: wave.length,
     returning: returning.length,
     queued: queued.length,
     waiting: waiting.length,
@@ -223,7 +224,7 @@ function predictStart(
 }
 
 function startingCount({ canaries, queued, returning, wave }: RolloutStart): number {
-  return canaries.length + wave.length + returning + queued;
+  return canaries.length + wave + returning + queued;
 }
 
 /** Why no device would start until somebody acts. Completes "nothing will start: ". */
@@ -247,17 +248,18 @@ function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
   const { canaries, hasCanaries, hold, queued, returning, step, waiting, wave } = start;
   const stopped = whyStopped(start);
   if (stopped !== undefined) return yield paint(`NOTHING WOULD START: ${stopped}`, "bad");
-  const named = (ids: readonly string[]) => `${counted(ids.length, "device")} (${someNames(ids)})`;
   if (returning > 0) yield paint(`at once: ${counted(returning, "device")} that ran it well before`, "good");
-  if (canaries.length > 0) yield paint(`canaries first: ${named(canaries)}`, "good");
-  if (wave.length > 0 && step === "open") yield paint(`at once, as the waves are over: ${named(wave)}`, "bad");
-  else if (wave.length > 0) {
+  if (canaries.length > 0) {
+    yield paint(`canaries first: ${counted(canaries.length, "device")} (${someNames(canaries)})`, "good");
+  }
+  if (wave > 0 && step === "open") yield paint(`at once, as the waves are over: ${counted(wave, "device")}`, "bad");
+  else if (wave > 0) {
     const label = step === "later"
       ? "in this wave"
       : hasCanaries
       ? "first wave"
       : "no canaries, so the first wave soaks";
-    yield `${label}: ${named(wave)}`;
+    yield `${label}: ${counted(wave, "device")}`;
   }
   if (queued > 0) yield `as maxInFlight allows: ${counted(queued, "device")}`;
   const until = hold

@@ -49,7 +49,7 @@ async function heldFleet(): Promise<MemoryFleet> {
   return fleet;
 }
 
-const FIRST_TEN = "10 devices (d10, d11, d12, d13, d14 and 5 more)\n  in later waves: 2 devices\n";
+const FIRST_TEN = "10 devices\n  in later waves: 2 devices\n";
 
 for (const sample of [release({ name: "r" })]) {
   const noun = sample.kind === "AgentRelease" ? "release" : "deployment";

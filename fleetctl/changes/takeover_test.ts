@@ -94,7 +94,7 @@ Deno.test("an old export shows its downgrades and container changes, and prompts
     "  remove the containers of deployment/newer on 3 devices (d1, held, offline)",
     "  replace the containers of deployment/web on 3 devices (d1, held, offline)",
     "  upgrade the agent from 1.1.0-rc.1 to 1.1.0 (release/stable) on 1 device (offline)",
-    "  agentrelease/stable: no canaries, so the first wave soaks: 2 devices (d1, offline)",
+    "  agentrelease/stable: no canaries, so the first wave soaks: 2 devices",
     "  on hold, and changed only when the hold ends: 1 device (held)",
     "  offline, and changed on return: 1 device (offline)",
   ]);
@@ -121,7 +121,7 @@ Deno.test("an import into an empty store is compared with what the devices repor
   assertEquals(err.split("\n").slice(1), [
     "  downgrade the agent from 2.0.0 to 1.1.0 (release/stable) on 1 device (d2)",
     "  replace the containers of deployment/web on 1 device (d2)",
-    "  agentrelease/stable: no canaries, so the first wave soaks: 1 device (d2)",
+    "  agentrelease/stable: no canaries, so the first wave soaks: 1 device",
     "",
   ]);
 });
