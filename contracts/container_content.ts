@@ -63,7 +63,7 @@ export interface ContainerContent {
 }
 
 /**
- * Excludes the name and the pull policy, which do not affect what runs. Every container in the fleet is labelled with
+ * Excludes the name, the pull policy and `healthCheck.restart`, which do not affect what runs. Every container in the fleet is labelled with
  * the digest of this result, so the result for a given container must never change.
  */
 export function containerContent(container: WorkloadContainer): ContainerContent {

@@ -118,9 +118,9 @@ export type DesiredGeneration = {
 export const DESIRED_ENTRY_SCHEMA = 1;
 /**
  * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
- * container's `limits`, `healthCheck` and `secrets`.
+ * container's `limits`, `healthCheck` and `secrets`, and schema 3 `healthCheck.restart`.
  */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 2;
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 3;
 
 /**
  * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
@@ -129,7 +129,8 @@ export const DESIRED_ENTRY_SCHEMA_NEWEST = 2;
  * @param workload The workload
  */
 export function entrySchemaOf(workload: PodmanV0): number {
-  return needsLaterAgent(workload) ? DESIRED_ENTRY_SCHEMA_NEWEST : DESIRED_ENTRY_SCHEMA;
+  if (workload.containers.some(({ healthCheck }) => healthCheck?.restart)) return 3;
+  return needsLaterAgent(workload) ? 2 : DESIRED_ENTRY_SCHEMA;
 }
 
 const header = {

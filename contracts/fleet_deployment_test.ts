@@ -163,6 +163,8 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
   for (
     const late of [{ limits: { memoryMiB: 64 } }, { healthCheck: { command: ["c"] } }, { secrets: [{ name: "s" }] }]
   ) {
-    assertEquals(schemaOf(late), DESIRED_ENTRY_SCHEMA_NEWEST);
+    assertEquals(schemaOf(late), 2);
   }
+  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: false } }), 2);
+  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: true } }), DESIRED_ENTRY_SCHEMA_NEWEST);
 });

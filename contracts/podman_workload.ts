@@ -189,6 +189,8 @@ const healthCheck = object({
     "Time after the start in which failures do not count. Default 0.",
     optional(integer(0, HEALTH_START_MAX_S)),
   ),
+  // Requires entry schema 3.
+  restart: described("Whether the agent restarts the container while it is unhealthy. Default false.", optional(flag)),
 });
 
 /** Decodes a reference to a secret created on the device with `podman secret create`. */
@@ -312,6 +314,7 @@ export type WorkloadContainer = {
     readonly timeoutSeconds?: number;
     readonly retries?: number;
     readonly startPeriodSeconds?: number;
+    readonly restart?: boolean;
   };
   readonly secrets?: { readonly name: string; readonly env?: string }[];
 };

@@ -386,6 +386,9 @@ spec:
                                 format: int64
                                 minimum: 0
                                 maximum: 1800
+                              restart:
+                                description: Whether the agent restarts the container while it is unhealthy. Default false.
+                                type: boolean
                           secrets:
                             description: Secrets created on the device with 'podman secret create'. Up to 64 items.
                             type: array
