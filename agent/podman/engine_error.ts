@@ -12,6 +12,7 @@ type EngineErrorCode =
   | "E_ENGINE_TIMEOUT"
   | "E_ENGINE_NO_IMAGE"
   | "E_ENGINE_PULL"
+  | "E_ENGINE_DISK_FULL"
   | "E_ENGINE_NAME_TAKEN"
   | "E_ENGINE_NO_SECRET"
   | "E_ENGINE_NO_CONTAINER"
@@ -23,6 +24,7 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
   "E_ENGINE_UNREACHABLE",
   "E_ENGINE_TIMEOUT",
   "E_ENGINE_PULL",
+  "E_ENGINE_DISK_FULL",
   "E_ENGINE_DAMAGED",
 ]);
 
@@ -31,6 +33,12 @@ export function engineError(code: EngineErrorCode, message: string, cause?: unkn
   // Truncate before matching: a response can be megabytes long.
   const shown = message.slice(0, 4 * DETAIL_MAX_CHARS).replaceAll(/\s+/g, " ").trim();
   return new FleetError(bounded(shown), { code, retry: "transient", failureClass, cause });
+}
+
+/** Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off. */
+export function pullFailure(image: string, text: string): FleetError {
+  const full = /no space left on device|disk quota exceeded/i.exec(text)?.[0];
+  return engineError(full ? "E_ENGINE_DISK_FULL" : "E_ENGINE_PULL", `Cannot pull ${image}: ${full ?? text}`);
 }
 
 /** Whether `first` occurs before `then`. Linear in time, because Podman's messages quote arbitrary input. */

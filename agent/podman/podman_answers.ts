@@ -34,11 +34,18 @@ export const listed = object({
   StartedAt: seconds,
   ExitedAt: seconds,
   ExitCode: seconds,
+  /** Podman 4.3 lists no count. */
+  Restarts: optional(integer(0)),
   /** The paths in the container that have a volume. */
   Mounts: optional(nullable(list(anyString, 4_096))),
 });
 export const inspectedContainer = object({
   Mounts: optional(nullable(list(object({ Name: optional(anyString), Destination: anyString }), 4_096))),
+});
+export const inspectedRuns = object({
+  RestartCount: integer(0),
+  State: object({ Status: anyString, ExitCode: seconds }),
+  HostConfig: object({ RestartPolicy: object({ Name: anyString }) }),
 });
 export const inspectedImage = object({
   Id: anyString,
@@ -56,10 +63,15 @@ const PHASES: Readonly<Record<string, ContainerPhase>> = {
   stopped: "exited",
 };
 
+const KILLED_EXIT_CODE = 137;
+
 const HEALTH: readonly ContainerHealth[] = ["starting", "healthy", "unhealthy"];
 
 export function containerOf(value: Decoded<typeof listed>): EngineContainer {
-  const state = value.State.toLowerCase();
+  const given = value.State.toLowerCase();
+  // Podman 4.3 may call a container that was stopped between two runs `created` again, with exit code 0.
+  const wasCutShort = given === "created" && value.StartedAt > 0 && value.ExitedAt >= value.StartedAt;
+  const state = wasCutShort ? "exited" : given;
   return {
     id: value.Id,
     imageId: value.ImageID ?? "",
@@ -69,9 +81,16 @@ export function containerOf(value: Decoded<typeof listed>): EngineContainer {
     state,
     startedAtS: Math.max(0, value.StartedAt),
     exitedAtS: Math.max(0, value.ExitedAt),
-    exitCode: value.ExitCode,
+    exitCode: wasCutShort ? KILLED_EXIT_CODE : value.ExitCode,
     health: HEALTH.find((health) => health === value.Status) ?? null,
   };
+}
+
+/** Whether a container runs, or Podman is about to restart it: it is `stopped` until Podman has decided, then `exited`. */
+export function keepsRunning({ HostConfig, State: { ExitCode, Status } }: Decoded<typeof inspectedRuns>): boolean {
+  if (Status !== "stopped") return Status === "running";
+  const policy = HostConfig.RestartPolicy.Name;
+  return policy === "always" || policy === "unless-stopped" || policy === "on-failure" && ExitCode !== 0;
 }
 
 /** Extracts the message from an error body: `{"cause", "message", "response"}`. */

@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { statfs } from "node:fs/promises";
 import { type Decoded, type Decoder, integer, list, object } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
@@ -11,13 +12,15 @@ import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts
 import { withDeadline } from "../../lib/deadline.ts";
 import { loginOf } from "../../lib/oci/registry_auth.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
-import { engineError, refusalOf } from "./engine_error.ts";
+import { engineError, pullFailure, refusalOf } from "./engine_error.ts";
 import {
   anyString,
   containerOf,
   info,
   inspectedContainer,
   inspectedImage,
+  inspectedRuns,
+  keepsRunning,
   listed,
   listedVolumes,
   type PullEnd,
@@ -46,6 +49,8 @@ const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
 const IMAGE_CHECK_MS = 20_000;
 /** How long to wait for a new container to reach the disk, in ms. Two such waits and a replacement fit in a drain. */
 const CONTAINER_SYNC_MS = 5_000;
+/** Tries to stop a container that Podman keeps restarting. One fails only if a whole run fits between two requests. */
+const STOP_TRIES_MAX = 10;
 
 interface PodmanEngineOptions {
   /** Size limit of a new container's log, if Podman logs to a file. */
@@ -67,6 +72,8 @@ export class PodmanEngine implements ContainerEngine {
   readonly #machineRoot: string;
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
+  /** By container ID: its restart count, and the state in which it was read. */
+  readonly #restarts = new Map<string, { readonly state: string; readonly count: number }>();
   #storage: StorageLocation | undefined;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
@@ -84,7 +91,31 @@ export class PodmanEngine implements ContainerEngine {
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
-    return (await this.#listed({ label }, signal)).map(containerOf);
+    const containers: EngineContainer[] = [];
+    for (const found of await this.#listed({ label }, signal)) {
+      const one = containerOf(found);
+      const restarts = found.Restarts ?? await this.#restartsOf(one, signal);
+      containers.push(restarts === 0 ? one : { ...one, restarts });
+    }
+    return containers;
+  }
+
+  /** Inspects only a container that has exited since it was last inspected. */
+  async #restartsOf({ exitedAtS, id, phase, startedAtS }: EngineContainer, signal?: AbortSignal): Promise<number> {
+    if (exitedAtS === 0) return 0;
+    const state = `${phase} ${startedAtS} ${exitedAtS}`;
+    const known = this.#restarts.get(id);
+    if (known?.state === state) return known.count;
+    const count = (await this.#runsOf(id, signal))?.RestartCount ?? 0;
+    this.#restarts.set(id, { state, count });
+    return count;
+  }
+
+  /** Null if the container is gone or damaged. */
+  async #runsOf(id: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedRuns> | null> {
+    const what = `inspect ${id.slice(0, 12)}`;
+    const answer = await this.#http.ask({ what, method: "GET", path: `${container(id)}/json`, signal });
+    return answer.status === 200 ? this.#decoded(what, inspectedRuns, answer) : null;
   }
 
   #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
@@ -207,7 +238,7 @@ export class PodmanEngine implements ContainerEngine {
     const onLine = (line: string) => void ends.push(...pullEnds(line));
     const status = await this.#http.lines(request, onLine, PODMAN_PULL_LINE_MAX_BYTES);
     const end = ends.at(-1) ?? noResult;
-    if ("error" in end) throw engineError("E_ENGINE_PULL", `Cannot ${what}: ${end.error}`);
+    if ("error" in end) throw pullFailure(image, end.error);
     if (status !== 200) throw engineError("E_ENGINE_PULL", `Cannot ${what}: Podman returned ${status}`);
     try {
       await this.#sync(this.#pullTimeoutMs, signal);
@@ -243,6 +274,11 @@ export class PodmanEngine implements ContainerEngine {
     }
   }
 
+  async freeBytes(): Promise<number | null> {
+    const storage = await this.#locateStorage();
+    return storage === undefined ? null : await statfs(storage.root).then((fs) => fs.bavail * fs.bsize, () => null);
+  }
+
   async removeImage(id: string): Promise<boolean> {
     const what = `remove the image ${id.slice(0, 12)}`;
     // Without noprune Podman also removes dangling parent images, which may be someone else's.
@@ -275,6 +311,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
+    this.#restarts.delete(id);
     await this.#ask({ what: `start ${id.slice(0, 12)}`, method: "POST", path: `${container(id)}/start` }, [204, 304]);
     // The first start copies files of the image into new volumes, which no later pull would repair.
     if (this.#unstarted.delete(id)) await this.#trySync();
@@ -285,15 +322,26 @@ export class PodmanEngine implements ContainerEngine {
     await this.#ask({ what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } }, [204]);
   }
 
-  async stop(id: string): Promise<void> {
+  async stop(id: string, kill = false): Promise<void> {
+    const what = `stop ${id.slice(0, 12)}`;
     // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
-    const path = `${container(id)}/stop`;
-    await this.#ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path, timeoutMs }, [204, 304, 404]);
+    const request = { what, method: "POST", path: `${container(id)}/stop`, timeoutMs } as const;
+    for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
+      const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
+      if ((await this.#ask({ ...request, ...query }, [204, 304, 404])).status !== 304) return;
+      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends nearly all its time.
+      const runs = await this.#runsOf(id);
+      if (runs === null || !keepsRunning(runs)) return;
+      // This prepares the next run without starting it, and such a container can be stopped.
+      await this.#http.ask({ what, method: "POST", path: `${container(id)}/init` });
+    }
+    throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
   }
 
   async remove(id: string, withVolumes = false): Promise<void> {
     this.#unstarted.delete(id);
+    this.#restarts.delete(id);
     const query = { force: "false", volumes: String(withVolumes), ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;
     await this.#ask({ what, method: "DELETE", path: container(id), query }, [200, 204, 404]);

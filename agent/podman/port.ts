@@ -11,6 +11,7 @@
  * | `E_ENGINE_TIMEOUT` | environment | no response in time |
  * | `E_ENGINE_NO_IMAGE` | policy | the image is not on the device |
  * | `E_ENGINE_PULL` | environment | the pull failed, with the engine's message |
+ * | `E_ENGINE_DISK_FULL` | environment | the pull ran out of disk space |
  * | `E_ENGINE_NAME_TAKEN` | policy | another container has the name |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
  * | `E_ENGINE_NO_CONTAINER` | policy | the container does not exist |
@@ -47,6 +48,8 @@ export interface EngineContainer {
   readonly exitCode: number;
   /** Null without a health check. */
   readonly health: ContainerHealth | null;
+  /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
+  readonly restarts?: number;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */
@@ -84,6 +87,8 @@ export interface ContainerEngine {
    * the layers that it has, even damaged ones, until the last image with them is removed.
    */
   pull(image: string, signal: AbortSignal): Promise<string>;
+  /** The space left for images, in bytes; null if unknown. */
+  freeBytes(): Promise<number | null>;
   /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */
   removeImage(id: string): Promise<boolean>;
   /**
@@ -96,8 +101,13 @@ export interface ContainerEngine {
   start(id: string): Promise<void>;
   /** @throws {FleetError} `E_ENGINE_NAME_TAKEN` */
   rename(id: string, name: string): Promise<void>;
-  /** Stops a container within its own stop timeout and waits for it. Does nothing if it is stopped or missing. */
-  stop(id: string): Promise<void>;
+  /**
+   * Stops a container within its own stop timeout and waits for it. Its restart policy does not bring it back, even if
+   * it was between two runs. Does nothing if it is stopped or missing.
+   *
+   * @param kill Gives it no time, so that it cannot exit with 0 and look like a finished job
+   */
+  stop(id: string, kill?: boolean): Promise<void>;
   /**
    * Removes a stopped container. Does nothing if it is missing.
    *

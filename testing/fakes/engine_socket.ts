@@ -34,7 +34,7 @@ function labelsOf(filters: string | null): Record<string, string | null> {
 /** Answers a container's request: `start`, `stop`, `rename`, or none to remove it. */
 async function change(engine: FakeEngine, id: string, action: string, query: URLSearchParams): Promise<Response> {
   if (action === "start") await engine.start(id);
-  else if (action === "stop") await engine.stop(id);
+  else if (action === "stop") await engine.stop(id, query.get("timeout") === "0");
   else if (action === "rename") await engine.rename(id, query.get("name") ?? "");
   else await engine.remove(id, query.get("volumes") === "true");
   return new Response(null, { status: 204 });
@@ -86,7 +86,13 @@ async function inspect(engine: FakeEngine, id: string): Promise<Response> {
   const { isDamaged, volumes } = await engine.inspect(id);
   const message = `getting graph driver info "${id}": readlink /storage/overlay: invalid argument`;
   if (isDamaged) return Response.json({ message }, { status: 500 });
-  return Response.json({ Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })) });
+  const { exitCode, restarts = 0, state } = engine.all.find((container) => container.id === id) ?? {};
+  return Response.json({
+    Mounts: volumes.map(({ name, target }) => ({ Name: name, Destination: target })),
+    RestartCount: restarts,
+    State: { Status: state, ExitCode: exitCode },
+    HostConfig: { RestartPolicy: { Name: "" } },
+  });
 }
 
 async function answer(engine: FakeEngine, request: Request): Promise<Response> {

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { engineError } from "../../agent/podman/engine_error.ts";
+import { engineError, pullFailure } from "../../agent/podman/engine_error.ts";
 import type {
   AnonymousVolume,
   ContainerDetails,
@@ -47,6 +47,8 @@ export class FakeEngine implements ContainerEngine {
   /** Called after each change, before it is answered. */
   after: (call: number, what: string) => void | Promise<void> = () => {};
   away = false;
+  /** The space left for images, in bytes. */
+  free = 1e9;
   readonly #containers = new Map<string, Made>();
   readonly #damagedLayers = new Set<string>();
   #ids = 0;
@@ -97,9 +99,13 @@ export class FakeEngine implements ContainerEngine {
         signal.addEventListener("abort", () => reject(signal.reason), { once: true })
       );
       await Promise.race([answer, aborted]);
-    } else if (answer !== "image") throw engineError("E_ENGINE_PULL", `Cannot pull ${image}: ${answer.error}`);
+    } else if (answer !== "image") throw pullFailure(image, answer.error);
     this.images.add(engineReference(image));
     return imageIdOf(image);
+  }
+
+  freeBytes(): Promise<number> {
+    return Promise.resolve(this.free);
   }
 
   async removeImage(id: string): Promise<boolean> {
@@ -160,7 +166,7 @@ export class FakeEngine implements ContainerEngine {
       if (problem !== undefined) throw engineError("E_ENGINE_REFUSED", `Cannot start ${container.name}: ${problem}`);
       if (container.phase !== "running") {
         const health = spec.healthCheck === undefined ? null : "starting";
-        this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health });
+        this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), health, restarts: 0 });
       }
     });
   }
@@ -176,9 +182,9 @@ export class FakeEngine implements ContainerEngine {
     });
   }
 
-  async stop(id: string): Promise<void> {
+  async stop(id: string, kill = false): Promise<void> {
     await this.#change(`stop ${this.#nameOf(id)}`, () => {
-      if (this.#containers.get(id)?.container.phase === "running") this.exit(id, 0);
+      if (this.#containers.get(id)?.container.phase === "running") this.exit(id, kill ? 137 : 0);
     });
   }
 
@@ -237,10 +243,11 @@ export class FakeEngine implements ContainerEngine {
     this.#put(id, { health: /^exit [1-9]/.test(command.at(-1) ?? "") ? "unhealthy" : "healthy" });
   }
 
-  /** What Podman does by a restart policy: the container ends and is started again. */
-  restart(id: string): void {
+  /** What Podman does by a restart policy: the container ends and is started again at once, however often. */
+  restart(id: string, times = 1): void {
+    const restarts = (this.#containers.get(id)?.container.restarts ?? 0) + times;
     this.exit(id, 1);
-    this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick() });
+    this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), exitCode: 0, restarts });
   }
 
   /** What a power cut leaves: nothing runs, and no end was written down. */
@@ -314,7 +321,9 @@ export class FakeEngine implements ContainerEngine {
 
   #put(id: string, change: Partial<EngineContainer>): void {
     const made = this.#containers.get(id);
-    if (made !== undefined) made.container = { ...made.container, ...change };
+    if (made === undefined) return;
+    const { restarts, ...container } = { ...made.container, ...change };
+    made.container = restarts ? { ...container, restarts } : container;
   }
 
   #must(id: string, what: string): Made {

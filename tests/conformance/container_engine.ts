@@ -27,6 +27,8 @@ export interface EngineWorld {
   readonly damageContainer?: (id: string) => Promise<void>;
   /** Ends a container from inside, with a code. */
   readonly exit: (container: EngineContainer, code: number) => Promise<void>;
+  /** Lets the fake do what a real container does whose command fails at once. */
+  readonly crash?: (id: string, times: number) => void;
   /** Runs a container's health check once, besides what the engine does by itself. */
   readonly check: (container: EngineContainer) => Promise<void>;
   /** Makes a secret on the device. */
@@ -283,6 +285,43 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       await assertRejects(() => engine.start(id), FleetError);
       await engine.remove(id);
       assertEquals((await world.volumes()).length, 2);
+    },
+  },
+  {
+    name: "a crash loop is counted until a stop ends it, and a start counts from zero",
+    async run(world) {
+      const { engine } = world;
+      const id = await engine.create(
+        spec(world, "loop", { command: ["/bin/sh", "-c", "exit 3"], restartPolicy: "on-failure" }),
+      );
+      await engine.start(id);
+      world.crash?.(id, 4);
+      await waitUntil("4 restarts", async () => ((await only(world, "loop")).restarts ?? 0) >= 4, 60_000);
+      await engine.stop(id, true);
+      // Podman calls it stopped for as long as it may still restart it.
+      await waitUntil("its end", async () => (await only(world, "loop")).state === "exited", 30_000);
+      assert((await only(world, "loop")).exitCode !== 0);
+      await engine.start(id);
+      assert(((await only(world, "loop")).restarts ?? 0) < 4);
+      await engine.stop(id);
+      await engine.remove(id);
+    },
+  },
+  {
+    name: "a killed container does not look like a finished job, and starts again without its last health",
+    async run(world) {
+      const { engine } = world;
+      const command = ["/bin/sh", "-c", "exit 1"];
+      const healthCheck = { command, intervalS: 300, timeoutS: 30, retries: 1, startPeriodS: 0 };
+      const id = await engine.create(spec(world, "sick", { healthCheck }));
+      await engine.start(id);
+      await world.check(await only(world, "sick"));
+      assertEquals((await only(world, "sick")).health, "unhealthy");
+      await engine.stop(id, true);
+      assertEquals((await only(world, "sick")).exitCode, 137);
+      await engine.start(id);
+      assertEquals((await only(world, "sick")).health, "starting");
+      assert((await engine.freeBytes() ?? 0) > 0);
     },
   },
   {

@@ -19,6 +19,7 @@ function fakeWorld(engine = new FakeEngine()): EngineWorld {
     damageImage: () => Promise.resolve(engine.damageImage(fragileImage)),
     damageContainer: (id) => Promise.resolve(engine.damageContainer(id)),
     exit: ({ id }, code) => Promise.resolve(engine.exit(id, code)),
+    crash: (id, times) => engine.restart(id, times),
     check: ({ id }) => Promise.resolve(engine.check(id)),
     secret: (name) => Promise.resolve(void engine.secrets.add(name)),
     volumes: () => Promise.resolve([...engine.volumes.keys()]),
