@@ -24,13 +24,16 @@ export interface DeploymentView {
     readonly name: string;
     readonly state: ContainerState;
     readonly reason?: DeploymentReason;
+    readonly restarts?: number;
   }[];
 }
 
 /** What is known about a slot besides its plan. */
 export interface SlotFacts {
   failureOf(slot: SlotPlan): Problem | null;
+  /** Since its container was last stable. */
   restartsOf(slot: SlotPlan): number;
+  allRestartsOf(slot: SlotPlan): number;
   tried(slot: SlotPlan): boolean;
   pulling(slot: SlotPlan): boolean;
 }
@@ -84,7 +87,9 @@ function summarize(
 ): Pick<DeploymentView, "phase" | "reason" | "error" | "containers"> {
   const seen = slots.map((slot) => ({ slot, view: slotView(slot, facts) }));
   const containers = seen.filter(({ slot }) => slot.wanted !== undefined)
-    .map(({ slot, view: { reason, state } }) => defined({ name: slot.owner.container, state, reason }));
+    .map(({ slot, view: { reason, state } }) =>
+      defined({ name: slot.owner.container, state, reason, restarts: facts.allRestartsOf(slot) || undefined })
+    );
   const bad = seen.find(({ view }) => view.error !== undefined);
   if (bad !== undefined) {
     const { error = "", reason = "ContainerFailed" } = bad.view;
@@ -112,10 +117,11 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
   if (found.kind !== "present") return { state: facts.pulling(slot) ? "pulling" : "pending" };
   const { container } = found;
   const restarts = facts.restartsOf(slot);
+  const restarted = `restarted ${restarts} time${restarts === 1 ? "" : "s"} without running stably`;
   if (container.phase === "running") {
-    if (restarts === 0) return wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
-    const error = `restarted ${restarts} time${restarts === 1 ? "" : "s"} in the last few minutes`;
-    return { state: "restarting", reason: "ContainerRestarts", error };
+    const view: SlotView = wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
+    if (restarts === 0 || view.state === "failed") return view;
+    return { state: "restarting", reason: "ContainerRestarts", error: restarted };
   }
   if (container.phase === "other") return pausedOrBusy(container.state);
   if (container.phase === "exited") {
@@ -128,8 +134,9 @@ function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
         error: `exited with code ${code} and will not be restarted`,
       };
     }
-    // We may have listed the container between its exit and Podman's restart.
-    if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error: `exited with code ${code}` };
+    // The exit code of one that has crashed before may be that of the agent's own stop.
+    const error = restarts === 1 ? `exited with code ${code}` : restarted;
+    if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error };
     return { state: "restarting", reason: "ContainerEnded" };
   }
   return { state: steps.length === 0 ? "running" : "pending" };

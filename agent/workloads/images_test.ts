@@ -84,3 +84,75 @@ Deno.test("an image that cannot be removed is retried at the resync interval and
     await world.until("the removal", () => !world.engine.images.has(versionOf(1)));
   });
 });
+
+Deno.test("a stalled pull is aborted once no deployment wants its image", async () => {
+  await WorkloadWorld.use(async (world) => {
+    world.begin();
+    await deploy(world, 1);
+    const image = "registry.example/app:stalled";
+    world.engine.registry.set(image, new Promise(() => {}));
+    const stalled = (deployment: number) => entryOf(deployment, [containerOf("app", { image })], 2);
+    world.desire([stalled(1), stalled(2)]);
+    await world.clock.advance(60_000);
+    world.desire([stalled(1)]);
+    await world.clock.advance(60_000);
+    assertEquals(pullsOf(world, image), 1);
+    await deploy(world, 3);
+  });
+});
+
+function pullsOf({ engine }: WorkloadWorld, image: string): number {
+  return engine.calls.filter((call) => call === `pull ${image}`).length;
+}
+
+function versionsOn({ engine }: WorkloadWorld): string {
+  return [...engine.images].filter((image) => image !== IMAGE).map((image) => image.at(-1)).sort().join();
+}
+
+/** From now on, a pull fails while the device has this many versions. */
+function limitDisk({ engine }: WorkloadWorld, versions: number): void {
+  engine.before = (_, what) => {
+    const error = `writing blob: ${"layer ".repeat(500)}: no space left on device`;
+    if (what.startsWith("pull ")) {
+      engine.registry.set(what.slice(5), engine.images.size > versions ? { error } : "image");
+    }
+  };
+}
+
+Deno.test("a full disk frees unused images first, the previous workload's last, and never those in service", async () => {
+  await WorkloadWorld.use(async (world) => {
+    const settle = async (version: number) => {
+      await deploy(world, version);
+      await world.clock.advance(11 * 60_000);
+    };
+    world.begin();
+    for (const version of [1, 2, 3]) await settle(version);
+    limitDisk(world, 3);
+    await settle(4);
+    assertEquals([versionsOn(world), pullsOf(world, versionOf(4))], ["2,3,4", 2]);
+    limitDisk(world, 2);
+    await settle(5);
+    assertEquals([versionsOn(world), pullsOf(world, versionOf(5))], ["4,5", 3]);
+  });
+});
+
+Deno.test("an image that does not fit is downloaded again only hours apart, on a retry, or when space is freed", async () => {
+  await WorkloadWorld.use(async (world) => {
+    world.begin();
+    await deploy(world, 1);
+    limitDisk(world, 1);
+    const image = versionOf(2);
+    const pullsAfter = async (minutes: number) => {
+      await world.clock.advance(minutes * 60_000);
+      return pullsOf(world, image);
+    };
+    world.desire([entryOf(1, [containerOf("app", { image })], 2)]);
+    assertEquals([await pullsAfter(59), await pullsAfter(110), await pullsAfter(30)], [1, 2, 3]);
+    assertEquals(world.life.view("web-1")?.error, `app: Cannot pull ${image}: no space left on device`);
+    world.desire([entryOf(1, [containerOf("app", { image })], 3)]);
+    assertEquals(await pullsAfter(30), 4);
+    limitDisk(world, 2);
+    world.engine.free += 100e6;
+    assertEquals([await pullsAfter(6), world.life.view("web-1")?.phase], [5, "ready"]);
+  });
+});

@@ -1,6 +1,6 @@
 /**
- * What the workload loop remembers about each slot between passes: failures and their backoff, rolled-back
- * replacements, and container restarts.
+ * What the workload loop remembers about each slot between passes: failures and their backoff, and rolled-back
+ * replacements.
  *
  * @module
  */
@@ -39,10 +39,7 @@ interface History {
   notBeforeMs: number;
   failure: Problem | null;
   rollback: Rollback | null;
-  /** The container last seen running. */
-  seen: { readonly id: string; readonly startedAtS: number } | null;
-  restarts: number;
-  /** Time of the last change, failure or restart. */
+  /** Time of the last change or failure. */
   unstableMs: number;
 }
 
@@ -76,8 +73,6 @@ function newHistory(target: string): History {
     notBeforeMs: 0,
     failure: null,
     rollback: null,
-    seen: null,
-    restarts: 0,
     unstableMs: Number.NEGATIVE_INFINITY,
   };
 }
@@ -107,7 +102,7 @@ export class SlotHistory {
     });
   }
 
-  /** Drops slots that are gone, resets those that are stable, and counts restarts. All times are monotonic. */
+  /** Drops slots that are gone, and resets those that are stable. All times are monotonic. */
   observe(slots: readonly SlotPlan[], nowMs: number): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#slots.keys()) if (!keys.has(key)) this.#slots.delete(key);
@@ -117,27 +112,8 @@ export class SlotHistory {
   #observeSlot(slot: SlotPlan, nowMs: number): void {
     const history = this.#of(slot);
     if (slot.steps.length === 0) history.failure = null;
-    if (slot.state.kind !== "present") {
-      history.seen = null;
-      return;
-    }
-    const { id, phase, startedAtS } = slot.state.container;
-    if (phase === "running") {
-      if (history.seen?.id === id && history.seen.startedAtS !== startedAtS) this.#restarted(history, nowMs);
-      history.seen = { id, startedAtS };
-    } else if (phase === "exited" && history.seen?.id === id && slot.steps.length > 0) {
-      this.#restarted(history, nowMs);
-      history.seen = null;
-    }
-    if (slot.steps.length === 0 && nowMs - history.unstableMs >= RESTART_STABLE_MS) {
-      history.restarts = 0;
-      history.tries = 0;
-    }
-  }
-
-  #restarted(history: History, nowMs: number): void {
-    history.restarts++;
-    history.unstableMs = nowMs;
+    const isStable = slot.state.kind === "present" && nowMs - history.unstableMs >= RESTART_STABLE_MS;
+    if (slot.steps.length === 0 && isStable) history.tries = 0;
   }
 
   #of(slot: SlotPlan): History {
@@ -158,8 +134,6 @@ export class SlotHistory {
   succeeded(slot: SlotPlan, nowMs: number): void {
     const history = this.#of(slot);
     history.failure = null;
-    // Our own start does not count as a restart.
-    history.seen = null;
     history.unstableMs = nowMs;
     this.#pause(history, nowMs, history.tries++ - 1);
   }
@@ -212,11 +186,6 @@ export class SlotHistory {
   failureOf(slot: SlotPlan): Problem | null {
     const { failure, rollback } = this.#of(slot);
     return failure ?? (rollback?.generation === slot.owner.generation ? rollback.problem : null);
-  }
-
-  /** Recent restarts that the agent did not cause. */
-  restartsOf(slot: SlotPlan): number {
-    return this.#of(slot).restarts;
   }
 
   /** Whether steps have been attempted for the current target. */

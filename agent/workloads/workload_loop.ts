@@ -36,6 +36,7 @@ import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
 import { slotKey, type SlotPlan } from "./plan_slots.ts";
+import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
@@ -63,6 +64,7 @@ interface WorkloadLoopOptions {
 export class WorkloadLoop {
   readonly #options: WorkloadLoopOptions;
   readonly #history: SlotHistory;
+  readonly #restarts: Restarts;
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
   readonly #survey: ContainerSurvey;
@@ -81,7 +83,8 @@ export class WorkloadLoop {
     this.#options = options;
     this.#wakeUp = new WakeUp(options.clock);
     this.#history = new SlotHistory(options.backoff);
-    this.#images = new FetchedImages(options.engine, options.unusedImages);
+    this.#restarts = new Restarts(options);
+    this.#images = new FetchedImages(options.engine, options.unusedImages, options.clock);
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#survey = new ContainerSurvey(options.engine, options.deviceId);
     this.#changes = new DeploymentChanges({
@@ -148,6 +151,7 @@ export class WorkloadLoop {
       startedMs + this.#options.resyncMs,
       settledMs,
       this.#history.nextDueMs(nowMs),
+      this.#restarts.nextDueMs(),
       this.#changes.nextDueMs(nowMs),
     );
   }
@@ -168,13 +172,21 @@ export class WorkloadLoop {
       !onTrial.has(key) && (wanted || !trials.has(owner.deploymentId))
     );
     this.#history.observe(slots, clock.monotonicMs());
-    if (this.#changes.observe(desired, plan, trials, (slot) => this.#history.restartsOf(slot))) return true;
+    this.#restarts.observe(slots);
+    if (this.#changes.observe(desired, plan, trials, (slot) => this.#restarts.recentOf(slot))) return true;
     const changes = changesOf(plan, trials);
     const incoming = changes.flatMap((change) => change.incoming);
     this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf)]));
+    this.#images.reserve({
+      wanted: new Map(
+        [...slots, ...incoming].flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation]] : []),
+      ),
+      kept: keptImages([...this.#changes.records.values()]),
+    });
     const isAllKnown = desired.whole && plan.leftAlone.size === 0;
     if (isAllKnown && trials.size === 0) this.#survey.keep(this.#slotsWithVolumes([...slots, ...incoming]));
     this.#show(desired, plan, trials);
+    if (await this.#restarts.tend(slots)) return true;
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
     const changed = await this.#apply(desired, { ...plan, slots }, due, signal);
     if (changed === null) return held() !== desired;
@@ -185,7 +197,7 @@ export class WorkloadLoop {
     this.#show(desired, plan, new Map([...trials, ...this.#changes.trials]));
     // An image is only known to be unused when both the desired and the actual state are fully known.
     if (this.#mustPrune && isAllKnown && trials.size + this.#changes.trials.size === 0) {
-      await this.#prune([...slots, ...incoming], containers);
+      await this.#prune(containers);
     }
     return false;
   }
@@ -208,7 +220,7 @@ export class WorkloadLoop {
     const hasImages = new Map<string, boolean>();
     const touched = new Set<string>();
     let changed = false;
-    for (const slot of slots.filter(({ steps }) => steps.length > 0)) {
+    for (const slot of slots.filter((slot) => slot.steps.length > 0 && !this.#restarts.isBackingOff(slot))) {
       if (isStale()) return null;
       const { deploymentId } = slot.owner;
       if (deployments.get(deploymentId)?.isNew && !hasImages.has(deploymentId)) {
@@ -279,11 +291,10 @@ export class WorkloadLoop {
     this.wake();
   }
 
-  async #prune(slots: readonly SlotPlan[], containers: readonly EngineContainer[]): Promise<void> {
+  async #prune(containers: readonly EngineContainer[]): Promise<void> {
     this.#mustPrune = false;
     try {
-      const wanted = new Set(slots.flatMap(({ wanted }) => wanted?.image ?? []));
-      await this.#images.prune(containers, wanted, keptImages([...this.#changes.records.values()]));
+      await this.#images.prune(containers);
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
@@ -347,7 +358,8 @@ export class WorkloadLoop {
   #show(desired: HeldState, plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): void {
     const views = this.#changes.views(desired, plan, trials, {
       failureOf: (slot) => this.#history.failureOf(slot),
-      restartsOf: (slot) => this.#history.restartsOf(slot),
+      restartsOf: (slot) => this.#restarts.recentOf(slot),
+      allRestartsOf: (slot) => this.#restarts.totalOf(slot),
       tried: (slot) => this.#history.tried(slot),
       pulling: (slot) =>
         slot.wanted !== undefined && this.#puller.state(slot.key, slot.wanted.image)?.kind === "pulling",

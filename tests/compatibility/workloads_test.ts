@@ -1,7 +1,7 @@
 /** A deployment that says more than the agent of the earlier release knows. */
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
-import { FIRST_RELEASE, testWithRelease } from "./earlier_release.ts";
+import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
 import { MixedFleet, resource } from "./mixed_fleet.ts";
 
 testWithRelease(
@@ -27,4 +27,21 @@ testWithRelease(
     assertNotEquals(engine?.all, before);
   },
   { only: [FIRST_RELEASE] },
+);
+
+testWithRelease(
+  "an earlier agent refuses a health check that restarts, and leaves its containers alone",
+  async (release) => {
+    const agent = { version: release.version, path: release.programs["fleet-agent"].path };
+    await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } } });
+    await mixed.place();
+    const [engine] = mixed.engines.values();
+    const before = engine?.all;
+    const app = { name: "app", image: "localhost/app:1", healthCheck: { command: ["/bin/true"], restart: true } };
+    const spec = { allowedGroups: ["edge"], targetSelector: {}, podmanV0: { containers: [app] } };
+    await mixed.apply(resource("FleetDeployment", "web", spec));
+    await untilReported(mixed.fleet.bus, ["web 2 failed UnknownWorkload"], "device-1");
+    assertEquals(engine?.all, before);
+  },
+  { only: LATER_RELEASES },
 );

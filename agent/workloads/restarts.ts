@@ -1,0 +1,180 @@
+/**
+ * Counts the restarts of containers, slows down crash loops and restarts unhealthy containers.
+ *
+ * Podman restarts a container at once and without limit, several times a second if it fails at once. So the agent stops
+ * such a container for a while, after which the plan starts it like any other that is down. None of this is in the
+ * container's configuration, so it also applies to those of earlier agents.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../contracts/errors.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import type { MutationGate } from "./mutation_gate.ts";
+import { shouldStart, type SlotPlan } from "./plan_slots.ts";
+import { RESTART_STABLE_MS } from "./slot_history.ts";
+
+/** Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut short. */
+const LOOP_GAP_MS = 10_000;
+/** Restarts that make a crash loop. */
+const LOOP_RESTARTS_MIN = 3;
+/** The first backoff, in ms. It doubles until the container is stable. */
+const BACKOFF_MIN_MS = 10_000;
+/** The longest backoff, in ms. */
+const BACKOFF_MAX_MS = 5 * 60_000;
+
+interface RestartsOptions {
+  readonly engine: Pick<ContainerEngine, "start" | "stop">;
+  readonly gate: MutationGate;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+}
+
+/** A container as one listing shows it. */
+interface Look {
+  readonly container: EngineContainer;
+  /** Whether it waits to be started. */
+  readonly isDown: boolean;
+}
+
+interface Watched {
+  look: Look;
+  total: number;
+  /** Restarts since it was last stable. */
+  recent: number;
+  /** Restarts in close succession. */
+  burst: number;
+  /** Whether the last look found Podman restarting it in a loop. */
+  isLooping: boolean;
+  /** When a restart was last seen. */
+  restartedMs: number;
+  backoffs: number;
+  /** Until then a container that is down stays down, and an unhealthy one is not restarted. */
+  notBeforeMs: number;
+}
+
+/** How often a container was started between two looks, and how often by Podman. Any other start resets Podman's count. */
+function startsBetween(before: EngineContainer, now: EngineContainer): { all: number; byPodman: number } {
+  const [was, is] = [before.restarts ?? 0, now.restarts ?? 0];
+  if (is > was) return { all: is - was, byPodman: is - was };
+  if (now.startedAtS === before.startedAtS) return { all: 0, byPodman: 0 };
+  return is < was ? { all: is + 1, byPodman: is } : { all: 1, byPodman: 0 };
+}
+
+export class Restarts {
+  readonly #options: RestartsOptions;
+  /** By container ID. */
+  #watched = new Map<string, Watched>();
+
+  constructor(options: RestartsOptions) {
+    this.#options = options;
+  }
+
+  /** Counts what has happened to the containers in service since the last listing, and forgets all others. */
+  observe(slots: readonly SlotPlan[]): void {
+    const watched = new Map<string, Watched>();
+    for (const { state, wanted } of slots) {
+      if (state.kind !== "present" || wanted === undefined) continue;
+      const { container } = state;
+      const look = { container, isDown: shouldStart(container, wanted) };
+      const known = this.#watched.get(container.id);
+      if (known !== undefined) this.#count(known, look);
+      // Restarts before the first look may be months old.
+      const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
+      watched.set(container.id, known ?? { look, total: container.restarts ?? 0, ...calm });
+    }
+    this.#watched = watched;
+  }
+
+  #count(watched: Watched, look: Look): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    const starts = startsBetween(watched.look.container, look.container);
+    // A restart counts from the exit on, so the start after a boot is none.
+    const restarts = Math.max(0, starts.all - Number(watched.look.isDown) + Number(look.isDown));
+    const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
+    watched.look = look;
+    watched.total += restarts;
+    watched.recent += restarts;
+    // Those since a look long ago may have been far apart.
+    watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
+    // It takes two looks: a container that has recovered since the first must keep running.
+    watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
+    if (watched.recent > 0 && restarts + starts.all > 0) watched.restartedMs = nowMs;
+    const isWell = !look.isDown && look.container.health !== "unhealthy";
+    if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
+  }
+
+  /**
+   * Stops the containers that are in a crash loop, and restarts unhealthy ones that ask for it.
+   *
+   * @returns whether it changed a container, which makes the listing stale
+   */
+  async tend(slots: readonly SlotPlan[]): Promise<boolean> {
+    let changed = false;
+    for (const slot of slots) {
+      const watched = this.#of(slot);
+      if (watched === undefined) continue;
+      const { health, phase } = watched.look.container;
+      const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
+      const isDue = isSick && watched.notBeforeMs <= this.#options.clock.monotonicMs();
+      if (watched.isLooping || isDue) changed = await this.#backOff(slot, watched) || changed;
+    }
+    return changed;
+  }
+
+  async #backOff({ key, owner: { container, deployment }, wanted }: SlotPlan, watched: Watched): Promise<boolean> {
+    const { clock, engine, gate, log, onProgress } = this.#options;
+    const { isLooping, look: { container: { id } } } = watched;
+    const backoffMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** watched.backoffs++);
+    watched.notBeforeMs = clock.monotonicMs() + backoffMs;
+    watched.isLooping = false;
+    onProgress();
+    try {
+      const { admitted } = await gate.run(async () => {
+        await engine.stop(id, wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no");
+        if (!isLooping) await engine.start(id);
+      });
+      const message = isLooping ? "container keeps crashing, backing off" : "unhealthy container restarted";
+      if (admitted) log.state(`restarts ${key}`, message, { deployment, container, backoffMs }, "warn");
+      return admitted;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      const fields = { deployment, container, error: errorText(error) };
+      log.state(`restarts ${key}`, "cannot stop or restart the container", fields, "warn");
+      return false;
+    }
+  }
+
+  #of({ state }: SlotPlan): Watched | undefined {
+    return state.kind === "present" ? this.#watched.get(state.container.id) : undefined;
+  }
+
+  /** Whether a slot's container is down and must not be started yet. */
+  isBackingOff(slot: SlotPlan): boolean {
+    const watched = this.#of(slot);
+    return watched !== undefined && watched.look.isDown && watched.notBeforeMs > this.#options.clock.monotonicMs();
+  }
+
+  /** Restarts since the container was last stable. */
+  recentOf(slot: SlotPlan): number {
+    return this.#of(slot)?.recent ?? 0;
+  }
+
+  /** Podman's count when this agent first saw the container, and all restarts since. */
+  totalOf(slot: SlotPlan): number {
+    return this.#of(slot)?.total ?? 0;
+  }
+
+  /** When to look again, to catch a crash loop or to end a backoff; infinity if there is no need. */
+  nextDueMs(): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [
+      notBeforeMs,
+      restartedMs + LOOP_GAP_MS * 0.4,
+      restartedMs + LOOP_GAP_MS * 0.8,
+    ]);
+    return Math.min(Infinity, ...due.filter((dueMs) => dueMs > nowMs));
+  }
+}
