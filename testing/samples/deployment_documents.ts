@@ -38,6 +38,7 @@ export const workload = {
         timeoutSeconds: 5,
         retries: 3,
         startPeriodSeconds: 60,
+        restart: false,
       },
       secrets: [{ name: "shop-database", env: "DATABASE_PASSWORD" }, { name: "shop.key" }],
     },
@@ -45,7 +46,15 @@ export const workload = {
 };
 
 /** What a device is told of a deployment. */
-export const desiredWeb = { schema: 2, deploymentId: uid, name: "web", generation: 3, podmanV0: workload };
+export const desiredWeb = {
+  schema: 2,
+  deploymentId: uid,
+  name: "web",
+  generation: 3,
+  revision: 1,
+  rollBack: false,
+  podmanV0: workload,
+};
 
 /** A deployment of which one container cannot be had. */
 export const deploymentFailed = {
@@ -57,7 +66,11 @@ export const deploymentFailed = {
   phase: "failed",
   reason: "ImageUnavailable",
   error: "app: Cannot pull registry.example:5000/shop/app: the registry does not know the image",
-  containers: [{ name: "app", state: "failed", reason: "ImageUnavailable" }, { name: "metrics", state: "running" }],
+  containers: [{ name: "app", state: "failed", reason: "ImageUnavailable" }, {
+    name: "metrics",
+    state: "running",
+    restarts: 2,
+  }],
   since: "2026-11-30T08:00:10.000Z",
   updatedAt: "2026-11-30T08:00:10.000Z",
 };
