@@ -5,9 +5,10 @@
  *
  * @module
  */
-import { type Decoder, integer, list, object } from "./codec.ts";
+import { type Decoder, integer, list, object, optional } from "./codec.ts";
 import { canonicalDigest } from "./digest.ts";
 import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
+import { shortText } from "./formats.ts";
 import type { PodmanV0 } from "./podman_workload.ts";
 
 /** Followed by a deployment's name, the key of its rollout record. */
@@ -28,6 +29,19 @@ export const goodWorkloads: Decoder<GoodWorkloads> = object({
 /** The entries that devices got, newest first. No two have the same workload. */
 export type GoodWorkloads = { readonly schema: number; readonly entries: DesiredDeployment[] };
 
+/** How many earlier workloads of its device an entry remembers. */
+export const RAN_WELL_MAX = 4;
+
+const devicePast = object({ ranWell: optional(list(shortText, RAN_WELL_MAX)) });
+
+/** Decodes an entry with the member that only operators read. */
+export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
+  ...desiredDeployment(value, path),
+  ...devicePast(value, path),
+});
+/** `ranWell` lists the versions of the good workloads that the device ran before, newest first. */
+export type StagedEntry = DesiredDeployment & { readonly ranWell?: string[] };
+
 /** Long enough to tell the workloads of one deployment apart. */
 const WORKLOAD_VERSION_CHARS = 12;
 const VERSIONS = new WeakMap<PodmanV0, string>();
@@ -44,4 +58,20 @@ export function workloadIdentity(
   { podmanV0, revision = 1 }: Pick<FleetDeploymentSpec, "podmanV0" | "revision">,
 ): string {
   return canonicalDigest({ version: workloadVersion(podmanV0), revision });
+}
+
+/** What all entries with the same bytes have in common. */
+export interface EntryContent {
+  /** Without the device's past. */
+  readonly document: DesiredDeployment;
+  readonly generation: number;
+  readonly version: string;
+  readonly identity: string;
+  readonly attempt: string;
+  readonly ranWell: readonly string[];
+}
+
+export interface DeviceEntry extends EntryContent {
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
 }

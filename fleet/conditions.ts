@@ -67,7 +67,7 @@ export const CONDITIONS_OF_KIND: Readonly<Record<ResourceKind, readonly Conditio
     "OnHold",
   ],
   AgentRelease: ["Accepted", "Ready", "Progressing", "Held", "Degraded", "Reconciling", "Stalled", "Conflict"],
-  FleetDeployment: ["Accepted", "Ready", "Progressing", "Degraded", "Reconciling", "Stalled"],
+  FleetDeployment: ["Accepted", "Ready", "Progressing", "Held", "Degraded", "Reconciling", "Stalled"],
   TaskRun: ["Accepted", "Complete", "Reconciling", "Stalled"],
   TaskSchedule: ["Accepted", "Stalled"],
 };

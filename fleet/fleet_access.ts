@@ -23,6 +23,7 @@ import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../contracts/sys
 import type { TaskHistoryRecord, TaskPlanManifest } from "../contracts/task_run.ts";
 import type { BucketUsage, BusEntry } from "../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
+import type { DeviceEntry } from "../contracts/deployment_rollout.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
 
 /** A document in a NATS bucket. `receivedAtMs` is on the broker's clock. */
@@ -60,6 +61,8 @@ export interface DeploymentOnDevice {
   /** The deployment's UID. */
   readonly deploymentId: string;
   readonly desired: Reported<DesiredEntry>;
+  /** What `desired` holds, if its workload can be read. */
+  readonly entry?: DeviceEntry | undefined;
   readonly status: Reported<DeploymentStatus>;
 }
 

@@ -90,12 +90,13 @@ export class Operator {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
     };
+    const onPresence = (id: string) => this.#deployments.enqueueDevice(id);
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
-    this.#devices = new Devices({ ...context, bounds, releases, onPlacement, isLost });
-    this.#deployments = new Deployments(context, deployments);
+    this.#devices = new Devices({ ...context, bounds, releases, onPlacement, onPresence, isLost });
+    this.#deployments = new Deployments({ ...context, heartbeatIntervalMs: bounds.heartbeatIntervalMs }, deployments);
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;

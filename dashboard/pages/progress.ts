@@ -5,6 +5,7 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import {
@@ -136,11 +137,12 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   ]);
   const tally = visit.live.view.deploymentTallies.get(uid);
   if (listing === undefined || tally === undefined) return panel("Progress", READING);
-  const targets = targetsOfDeployment(generation, listing.found);
+  const targets = targetsOfDeployment(deployment, listing.found, visit.live.view.devices);
   const inPhase = (phase: string) => targets.filter(({ state }) => phase === "targets" || state === phase);
+  const identity = workloadIdentity(deployment.spec);
   // No document dates a change of the spec, but its first delivery does.
   const sentMs = targets.reduce(
-    (first, { desired }) => desired.kind === "value" ? Math.min(first, desired.receivedAtMs) : first,
+    (first, { entry }) => entry?.identity === identity ? Math.min(first, entry.receivedAtMs) : first,
     visit.nowMs,
   );
   const startMs = generation === 1 ? Date.parse(creationTimestamp) : sentMs;

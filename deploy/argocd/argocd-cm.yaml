@@ -33,7 +33,7 @@ data:
     end
     local spec = obj.spec or {}
     if spec.suspend or (spec.paused and is("Ready", "False")) then
-      return health("Suspended", spec.suspend and "the schedule is suspended" or "the release is paused")
+      return health("Suspended", spec.suspend and "the schedule is suspended" or "the rollout is paused")
     end
     for _, wait in ipairs({ { "Held", "True" }, { "Reconciling", "True" }, { "Ready", "False" } }) do
       if is(wait[1], wait[2]) then

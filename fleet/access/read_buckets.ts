@@ -16,10 +16,11 @@ import {
 } from "../../contracts/buckets.ts";
 import type { Decoder } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
+import { type EntryContent, GOOD_WORKLOADS_PREFIX, goodWorkloads } from "../../contracts/deployment_rollout.ts";
 import { deviceInfo } from "../../contracts/device.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import { deploymentStatus, desiredEntry, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
-import { GOOD_WORKLOADS_PREFIX, goodWorkloads } from "../../contracts/deployment_rollout.ts";
 import {
   deploymentRolloutRecord,
   historyFilter,
@@ -35,8 +36,9 @@ import {
 import { systemUpgradeAttempt, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
 import { taskHistoryRecord } from "../../contracts/task_run.ts";
 import { SNAPSHOT_STALL_TIMEOUT_MS } from "../../lib/bus/nats_settings.ts";
-import type { BucketSpace, BucketUsage, Bus, KvBucket } from "../../lib/bus/port.ts";
+import type { BucketSpace, BucketUsage, Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { readEntryContent } from "../deployments/entries.ts";
 import {
   decodeEntry,
   type DeploymentOnDevice,
@@ -78,10 +80,20 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
   const filter = "deviceId" in scope ? deploymentStatusFilter(scope.deviceId) : `*.${scope.deploymentId}`;
   const desired = await snapshotMap(await bus.bucket(BUCKETS.desiredState), filter);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.deploymentStatus), filter);
+  // Most devices have the same bytes.
+  const contents = new Map<string, EntryContent | undefined>();
+  const entryOf = (stored: BusEntry | undefined) => {
+    if (stored === undefined) return undefined;
+    const digest = sha256Hex(stored.value);
+    if (!contents.has(digest)) contents.set(digest, readEntryContent(stored.value));
+    const content = contents.get(digest);
+    return content && { ...content, receivedAtMs: stored.receivedAtMs };
+  };
   const found = allKeys(desired, statuses).filter((key) => !key.endsWith(`.${GENERATION_TOKEN}`)).sort().map((key) => ({
     deviceId: key.slice(0, key.indexOf(".")),
     deploymentId: key.slice(key.indexOf(".") + 1),
     desired: decodeEntry(desired.get(key), desiredEntry, DESIRED_STATE_MAX_BYTES),
+    entry: entryOf(desired.get(key)),
     status: decodeEntry(statuses.get(key), deploymentStatus, DEPLOYMENT_STATUS_MAX_BYTES),
   }));
   return { found };

@@ -1,12 +1,13 @@
 /**
  * Counts each deployment's targets by state.
  *
- * A device is a target while it has an entry in `desired-state`, and is counted under that entry's generation. A
- * changed spec therefore needs no recount: all targets on another generation are pending.
+ * A device is a target while it has an entry in `desired-state` or waits for one, and is counted under the workload and
+ * revision in that entry. A changed spec therefore needs no recount: all targets with another one are pending.
  *
  * @module
  */
-import type { DeploymentPhase } from "../../contracts/fleet_deployment.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { DeploymentPhase, DeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { type Outcome, Tallies } from "../rollout/tally.ts";
 import { addCount } from "../rollout/timeline.ts";
 
@@ -23,75 +24,93 @@ export interface ReportFacts {
 }
 
 /**
- * The state that a target is counted in. It depends only on two stored documents, so every operator counts alike, and
- * fleetctl lists exactly the devices behind a count.
+ * How the workload in a device's entry went there. It depends only on two stored documents, so every operator counts
+ * alike, and fleetctl lists exactly the devices behind a count.
  *
- * @param wanted The deployment's generation
- * @param assigned The generation in the device's entry; null if the entry is malformed
+ * @param generation The one in the entry
  */
-export function deploymentTargetState(
-  wanted: number,
-  assigned: number | null,
-  report: ReportFacts | null,
-): DeploymentTargetState {
-  if (assigned !== wanted || report === null || report.generation !== assigned) {
-    // A device that cannot read its entry reports no generation, and runs none of it.
-    const isRefused = assigned === wanted && report?.phase === "failed" && report.generation === undefined;
-    return isRefused ? "failed" : "pending";
-  }
-  return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
+export function entryState(generation: number, report: ReportFacts | null | undefined): DeploymentTargetState {
+  // A device that cannot read its entry reports no generation, and runs none of it.
+  if (report?.phase === "failed" && (report.generation ?? generation) === generation) return "failed";
+  return report?.phase === "ready" && report.generation === generation ? "ready" : "pending";
 }
 
 /** A device's report on a deployment. */
 export interface ReportedState extends ReportFacts {
   readonly reason?: string;
   readonly error?: string;
+  /** When the device entered this phase, by its own clock. It only tells one spell from the next. */
+  readonly spell?: number;
   /** When the broker received it. */
   readonly receivedAtMs: number;
 }
 
+export function reportedState(status: DeploymentStatus, receivedAtMs: number): ReportedState {
+  const { error, generation, phase, reason, since } = status;
+  return defined({ generation, phase, reason, error, spell: Math.max(0, Date.parse(since)), receivedAtMs });
+}
+
 /** What one device adds to a deployment's counts. */
 export interface Contribution {
-  /** Generation of the entry; 0 for an entry that cannot be read. */
+  /** The workload and revision in its entry; undefined if it has none that can be read. */
+  readonly identity: string | undefined;
+  /** Generation of the entry. */
   readonly generation: number;
   readonly report: ReportedState | null;
+  /** Whether it is online and not on hold. */
+  readonly isAvailable: boolean;
 }
 
 /** Counts of one deployment. */
-export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> & { readonly targets: number };
+export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> & {
+  readonly targets: number;
+  /** Pending targets that have not been given the workload. */
+  readonly waiting: number;
+  /** Pending targets that are online and not on hold. */
+  readonly due: number;
+};
 
 /** Counts of every deployment. */
 export class DeploymentCounts {
-  /** By the deployment's UID and the generation of the entries. */
-  readonly #tallies = new Tallies();
+  /** By the deployment's UID and the identity of the entries. */
+  readonly #tallies = new Tallies<"finished">();
   /** By UID. */
   readonly #targets = new Map<string, number>();
+  readonly #available = new Map<string, number>();
 
   /** Replaces a device's contribution; undefined means none. @returns whether any count may have changed */
   move(uid: string, deviceId: string, before: Contribution | undefined, after: Contribution | undefined): boolean {
     addCount(this.#targets, uid, Number(after !== undefined) - Number(before !== undefined));
-    const standing = (each: Contribution) => ({ outcome: deploymentOutcome(each) });
-    if (before) this.#tallies.move(`${uid} ${before.generation}`, deviceId, standing(before), undefined);
-    if (after) this.#tallies.move(`${uid} ${after.generation}`, deviceId, undefined, standing(after));
+    addCount(this.#available, uid, Number(after?.isAvailable ?? false) - Number(before?.isAvailable ?? false));
+    const standing = (each: Contribution) => {
+      const outcome = deploymentOutcome(each);
+      return { outcome, counts: { finished: Number(each.isAvailable && outcome !== undefined) } };
+    };
+    if (before?.identity) this.#tallies.move(`${uid} ${before.identity}`, deviceId, standing(before), undefined);
+    if (after?.identity) this.#tallies.move(`${uid} ${after.identity}`, deviceId, undefined, standing(after));
     return !sameContribution(before, after);
   }
 
-  /** @param generation The generation that the targets should run */
-  countsOf(uid: string, generation: number): DeploymentFigures {
+  /** @param identity Of the workload and revision that the targets should run */
+  countsOf(uid: string, identity: string): DeploymentFigures {
     const targets = this.#targets.get(uid) ?? 0;
-    const { failed, succeeded } = this.#tallies.of(`${uid} ${generation}`);
-    return { targets, ready: succeeded.size, failed: failed.size, pending: targets - succeeded.size - failed.size };
+    const tally = this.#tallies.of(`${uid} ${identity}`);
+    const [ready, failed] = [tally.succeeded.size, tally.failed.size];
+    const due = (this.#available.get(uid) ?? 0) - tally.count("finished");
+    return { targets, ready, failed, pending: targets - ready - failed, waiting: targets - tally.size, due };
   }
 
-  /** The latest error among the targets that failed a generation. */
-  lastErrorOf(uid: string, generation: number): string | undefined {
-    return this.#tallies.of(`${uid} ${generation}`).lastError;
+  /** The latest error among the targets that failed a workload and revision. */
+  lastErrorOf(uid: string, identity: string): string | undefined {
+    return this.#tallies.of(`${uid} ${identity}`).lastError;
   }
 }
 
-/** How the generation in a device's entry went there; undefined while it is pending. */
-export function deploymentOutcome({ generation, report }: Contribution): Outcome | undefined {
-  const state = deploymentTargetState(generation, generation, report);
+/** How the workload in a device's entry went there; undefined while it is pending. */
+export function deploymentOutcome(
+  { generation, report }: Pick<Contribution, "generation" | "report">,
+): Outcome | undefined {
+  const state = entryState(generation, report);
   if (report === null || state === "pending") return undefined;
   const { error, reason, receivedAtMs: atMs } = report;
   return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error };
@@ -99,7 +118,9 @@ export function deploymentOutcome({ generation, report }: Contribution): Outcome
 
 function sameContribution(a: Contribution | undefined, b: Contribution | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;
+  if (a.identity !== b.identity || a.isAvailable !== b.isAvailable) return false;
   if (a.generation !== b.generation || (a.report === null) !== (b.report === null)) return false;
   const [left, right] = [a.report, b.report];
-  return left?.generation === right?.generation && left?.phase === right?.phase && left?.error === right?.error;
+  return left?.generation === right?.generation && left?.phase === right?.phase && left?.error === right?.error &&
+    left?.spell === right?.spell;
 }

@@ -8,25 +8,24 @@
  *
  * @module
  */
+import type { StagedEntry } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { place, type PlacementSubject } from "../../contracts/placement.ts";
+import type { Assignment } from "./staging.ts";
 
 /** The parts of a deployment that planning needs. */
 export interface PlacedDeployment {
   readonly uid: string;
   readonly name: string;
-  readonly generation: number;
   readonly spec: Pick<FleetDeploymentSpec, "allowedGroups" | "targetSelector">;
   /** RFC 3339. On a device with too many deployments the oldest win. */
   readonly creationTimestamp: string;
-  /** SHA-256 of the entry that its devices get. */
-  readonly entryDigest: string;
 }
 
 /** All known deployments. */
-export interface DeploymentFacts {
-  readonly deployments: Iterable<PlacedDeployment>;
+export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> {
+  readonly deployments: Iterable<D>;
   /** Undefined if it is missing or unreadable. */
   named(name: string): { readonly uid: string } | undefined;
   /** Whether its deletion was seen. */
@@ -38,8 +37,6 @@ export interface EntryFacts {
   readonly revision: number;
   /** Null for one that cannot be read. */
   readonly name: string | null;
-  /** SHA-256 of its bytes. */
-  readonly digest: string;
 }
 
 /** A stored generation. */
@@ -59,8 +56,9 @@ export interface HeldDesired {
 type ReportedNames = ReadonlyMap<string, { readonly name?: string }>;
 
 /** `revision` is null for a new entry. */
-interface EntryPut {
-  readonly deployment: PlacedDeployment;
+interface EntryPut<D> {
+  readonly deployment: D;
+  readonly entry: StagedEntry;
   readonly revision: number | null;
 }
 
@@ -72,23 +70,31 @@ interface EntryDelete {
 }
 
 /** The writes that bring a device's entries up to date. */
-export interface DesiredPlan {
-  readonly puts: readonly EntryPut[];
+export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
+  readonly puts: readonly EntryPut<D>[];
   readonly deletes: readonly EntryDelete[];
+  /** The deployments that are placed on the device, and for which it has no entry yet. */
+  readonly withheld: readonly PlacedDeployment[];
   /** Number of deployments beyond the device's limit. */
   readonly refused: number;
   /** Number of entries kept because their deployment is unknown. */
   readonly unknown: number;
 }
 
-/** Plans a device's entries. `subject` is null for a deleted device, which runs nothing. */
-export function planEntries(
+/**
+ * Plans a device's entries.
+ *
+ * @param subject Null for a deleted device, which runs nothing
+ * @param assign Asked once for each deployment that the device is to run. No other removal depends on it
+ */
+export function planEntries<D extends PlacedDeployment>(
   subject: PlacementSubject | null,
-  facts: DeploymentFacts,
+  facts: DeploymentFacts<D>,
   held: HeldDesired,
-): DesiredPlan {
+  assign: (deployment: D) => Assignment,
+): DesiredPlan<D> {
   const known = new Set<string>();
-  const placed: PlacedDeployment[] = [];
+  const placed: D[] = [];
   for (const deployment of facts.deployments) {
     known.add(deployment.uid);
     if (subject !== null && place(deployment.spec, subject).placed) placed.push(deployment);
@@ -99,15 +105,21 @@ export function planEntries(
   const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length);
   const wanted = placed.length <= room ? placed : placed.sort(byAge).slice(0, room);
   const stays = new Set([...wanted.map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
-  const puts: EntryPut[] = [];
+  const puts: EntryPut<D>[] = [];
+  const withheld: D[] = [];
   for (const deployment of wanted) {
-    const entry = held.entries.get(deployment.uid);
-    if (entry?.digest !== deployment.entryDigest) puts.push({ deployment, revision: entry?.revision ?? null });
+    const [{ put, withdraw }, entry] = [assign(deployment), held.entries.get(deployment.uid)];
+    if (put !== undefined) puts.push({ deployment, entry: put, revision: entry?.revision ?? null });
+    else if (withdraw || entry === undefined) withheld.push(deployment);
+    if (withdraw) stays.delete(deployment.uid);
   }
+  // A deployment that was lost and applied again has a new UID. Its containers stay until their turn comes.
+  const awaited = new Set<string | null>(withheld.map(({ name }) => name));
+  for (const [token, { name }] of held.entries) if (!known.has(token) && awaited.has(name)) stays.add(token);
   const deletes = [...held.entries].flatMap(([token, { name, revision }]) =>
     stays.has(token) ? [] : [{ token, name, revision }]
   );
-  return { puts, deletes, refused: placed.length - wanted.length, unknown: unknown.length };
+  return { puts, deletes, withheld, refused: placed.length - wanted.length, unknown: unknown.length };
 }
 
 /** Whether the deployment of an entry with an unknown UID is gone for good: a UID is never used again. */
@@ -146,17 +158,21 @@ export function nextGeneration(held: HeldDesired, hasChanged: boolean, nowMs: nu
 
 /**
  * Whether a device gets its first generation: `wait` while it reports unknown deployments, as it does after all buckets
- * were lost; `needless` while it has nothing to run or remove.
+ * were lost, or while it may run one that is `withheld`; `needless` while it has nothing to run or remove.
  */
 export function firstGeneration(
   held: HeldDesired,
   reports: ReportedNames,
   facts: DeploymentFacts,
+  withheld: readonly PlacedDeployment[] = [],
 ): "due" | "wait" | "needless" {
   const left = [...reports].filter(([uid]) => !held.entries.has(uid));
   if (left.length > 0) {
     const known = new Set([...facts.deployments].map(({ uid }) => uid));
     if (left.some(([uid, { name }]) => !known.has(uid) && !isGone(name ?? null, facts))) return "wait";
   }
-  return held.entries.size > 0 || left.length > 0 ? "due" : "needless";
+  if (held.entries.size === 0 && left.length === 0) return "needless";
+  const mayRun = ({ name, uid }: PlacedDeployment) =>
+    reports.size === 0 || left.some(([reported, report]) => reported === uid || report.name === name);
+  return withheld.some(mayRun) ? "wait" : "due";
 }

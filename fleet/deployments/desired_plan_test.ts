@@ -18,10 +18,8 @@ function deployment(name: string, changes: Partial<PlacedDeployment> = {}): Plac
   return {
     uid: `uid-of-${name}`,
     name,
-    generation: 1,
     spec: { allowedGroups: ["edge"], targetSelector: {} },
     creationTimestamp: "2026-06-01T00:00:00.000Z",
-    entryDigest: `digest of ${name}`,
     ...changes,
   };
 }
@@ -39,16 +37,27 @@ function held(entries: Record<string, Partial<EntryFacts>>, generation: Generati
     entries: new Map(
       Object.entries(entries).map(([name, changes]) => [
         `uid-of-${name}`,
-        { revision: 1, name, digest: `digest of ${name}`, ...changes },
+        { revision: 1, name, ...changes },
       ]),
     ),
     generation,
   };
 }
 
+/** Gives the device an entry at once if it has none that can be read, and another of the deployment `changed`. */
+function planAtOnce(subject: PlacementSubject | null, all: DeploymentFacts, present: HeldDesired) {
+  const put = { schema: 1, deploymentId: "", name: "", generation: 1, podmanV0: { containers: [] } };
+  return planEntries(
+    subject,
+    all,
+    present,
+    ({ name, uid }) => name === "changed" || !present.entries.get(uid)?.name ? { put } : {},
+  );
+}
+
 /** The plan as short text: `+name` over nothing, `~name@revision` over a revision, `-token@revision`. */
 function planned(subject: PlacementSubject | null, all: DeploymentFacts, present: HeldDesired): string[] {
-  const { puts, deletes } = planEntries(subject, all, present);
+  const { puts, deletes } = planAtOnce(subject, all, present);
   return [
     ...puts.map(({ deployment: { name }, revision }) => revision === null ? `+${name}` : `~${name}@${revision}`),
     ...deletes.map(({ token, revision }) => `-${token}@${revision}`),
@@ -57,7 +66,7 @@ function planned(subject: PlacementSubject | null, all: DeploymentFacts, present
 
 Deno.test("a device's plan covers new, changed and no longer matching deployments", () => {
   const elsewhere = deployment("elsewhere", { spec: { allowedGroups: ["core"], targetSelector: {} } });
-  const all = facts([deployment("new"), deployment("same"), deployment("changed", { entryDigest: "x" }), elsewhere]);
+  const all = facts([deployment("new"), deployment("same"), deployment("changed"), elsewhere]);
   assertEquals(planned(EDGE, all, held({ same: {}, changed: { revision: 7 }, elsewhere: { revision: 9 } })), [
     "+new",
     "~changed@7",
@@ -80,7 +89,7 @@ Deno.test("an entry is removed only if its deployment was deleted or another too
   const present = held({ deleted: {}, reused: {}, lost: {}, unreadable: { name: null } });
   const all = facts([deployment("reused", { uid: "another" })], ["deleted"]);
   assertEquals(planned(EDGE, all, present), ["+reused", "-uid-of-deleted@1", "-uid-of-reused@1"]);
-  assertEquals(planEntries(EDGE, all, present).unknown, 2);
+  assertEquals(planAtOnce(EDGE, all, present).unknown, 2);
   // A store that was lost looks as if there were no deployments.
   assertEquals(planned(EDGE, facts([]), held({ web: {}, db: {} })), []);
   assertEquals(planned({ groups: [], labels: {} }, facts([]), held({ web: {} })), []);
@@ -88,7 +97,7 @@ Deno.test("an entry is removed only if its deployment was deleted or another too
 
 Deno.test("an unreadable entry is rewritten if it is wanted, and deleted if it is known not to be", () => {
   const core = deployment("core", { spec: { allowedGroups: ["core"], targetSelector: {} } });
-  const present = held({ web: { name: null, digest: "?", revision: 4 }, core: { name: null, digest: "?" } });
+  const present = held({ web: { name: null, revision: 4 }, core: { name: null } });
   assertEquals(planned(EDGE, facts([deployment("web"), core]), present), ["~web@4", "-uid-of-core@1"]);
 });
 
@@ -105,12 +114,12 @@ for (const count of [DESIRED_ENTRIES_MAX - 1, DESIRED_ENTRIES_MAX, DESIRED_ENTRI
       { length: count },
       (_, index) => deployment(`d${index}`, { creationTimestamp: new Date((count - index) * 1_000).toISOString() }),
     );
-    const plan = planEntries(EDGE, facts(all), held({}));
+    const plan = planAtOnce(EDGE, facts(all), held({}));
     assertEquals(plan.puts.length, Math.min(count, DESIRED_ENTRIES_MAX));
     assertEquals(plan.refused, Math.max(0, count - DESIRED_ENTRIES_MAX));
     assertEquals(plan.puts.some(({ deployment: { name } }) => name === "d0"), count <= DESIRED_ENTRIES_MAX);
     // Entries that stay because their deployment is unknown take their room.
-    const full = planEntries(EDGE, facts(all), held({ unknown: {} }));
+    const full = planAtOnce(EDGE, facts(all), held({ unknown: {} }));
     assertEquals(full.puts.length, Math.min(count, DESIRED_ENTRIES_MAX - 1));
   });
 }
@@ -153,4 +162,12 @@ Deno.test("a generation continues above the highest that devices have seen", () 
   const ahead = generation(1, { generation: 5_000, entries: 3 });
   assertEquals(nextGeneration(held({}, ahead), false, 2_000), { generation: 5_001, entries: 0 });
   assertEquals(nextGeneration(held({}), false, 0), { generation: 1, entries: 0 });
+});
+
+Deno.test("a device gets no first generation while it may run a deployment for which it has no entry yet", () => {
+  const [all, present] = [facts([deployment("web"), deployment("db")]), held({ db: {} })];
+  const { withheld } = planEntries(EDGE, all, present, () => ({}));
+  const first = (...names: string[]) =>
+    firstGeneration(present, new Map(names.map((name) => [`uid-of-${name}`, { name }])), all, withheld);
+  assertEquals([first(), first("web"), first("db", "web"), first("db")], ["wait", "wait", "wait", "due"]);
 });

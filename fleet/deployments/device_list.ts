@@ -3,19 +3,52 @@
  *
  * @module
  */
-import { DEPLOYMENT_TARGET_STATES, deploymentTargetState } from "./deployment_counts.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { place } from "../../contracts/placement.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { DEPLOYMENT_TARGET_STATES, entryState } from "./deployment_counts.ts";
 import type { Column } from "../display/blocks.ts";
 import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
 import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
+import { deploymentChange } from "./rollout.ts";
 
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES];
 
-export function targetsOfDeployment(generation: number, found: readonly DeploymentOnDevice[]) {
-  return found.filter(({ desired }) => desired.kind !== "absent").map((entry) => {
-    const desiredGeneration = reportedValue(entry.desired)?.generation ?? null;
-    // The operator counts with the same function, so a list always matches its count.
-    const state = deploymentTargetState(generation, desiredGeneration, reportedValue(entry.status) ?? null);
-    return { ...entry, desiredGeneration, state };
+/** A target's state is how the present workload and revision went on it. */
+function targetState(deployment: FleetDeployment, { entry, status }: DeploymentOnDevice) {
+  // The operator counts with the same function, so a list always matches its count.
+  return entry?.identity === deploymentChange(deployment).identity
+    ? entryState(entry.generation, reportedValue(status))
+    : "pending";
+}
+
+/** @param devices All devices, because one that waits for its first workload has no entry */
+export function targetsOfDeployment(
+  deployment: FleetDeployment,
+  found: readonly DeploymentOnDevice[],
+  devices: ReadonlyMap<string, Device>,
+) {
+  const { metadata, spec, status } = deployment;
+  const isPlaced = (device: Device) =>
+    device.spec.retired === undefined &&
+    place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
+  const byId = new Map(found.map((one) => [one.deviceId, one]));
+  const waiting = new Set(
+    status?.waiting ? devices.values().filter(isPlaced).map((device) => device.metadata.name) : [],
+  );
+  const absent = {
+    deploymentId: resourceIdentity(metadata).uid,
+    desired: { kind: "absent" },
+    status: { kind: "absent" },
+  } as const;
+  const ids = waiting.union(
+    new Set(found.filter(({ desired }) => desired.kind !== "absent").map((one) => one.deviceId)),
+  );
+  return [...ids].sort().map((deviceId) => {
+    const target: DeploymentOnDevice = byId.get(deviceId) ?? { ...absent, deviceId };
+    const desiredGeneration = reportedValue(target.desired)?.generation ?? null;
+    return { ...target, desiredGeneration, state: targetState(deployment, target) };
   });
 }
 

@@ -11,7 +11,7 @@ function withStatus(changes: Partial<DeploymentStatusFacts> = {}): FleetDeployme
   const status = nextDeploymentStatus(undefined, {
     nowMs: 0,
     generation: 1,
-    counts: { targets: 2, ready: 2, failed: 0, pending: 0 },
+    counts: { targets: 2, ready: 2, failed: 0, pending: 0, waiting: 0, due: 0 },
     placing: false,
     ...changes,
     spec,
@@ -21,7 +21,7 @@ function withStatus(changes: Partial<DeploymentStatusFacts> = {}): FleetDeployme
 
 Deno.test("deploymentState() and the advice understand what the operator writes", () => {
   const counts = (ready: number, failed: number, pending: number) => ({
-    counts: { targets: ready + failed + pending, ready, failed, pending },
+    counts: { targets: ready + failed + pending, ready, failed, pending, waiting: 0, due: pending },
   });
   const closed = { ...deployment({ name: "web" }).spec, targetSelector: { matchExpressions: [] } };
   const cases: [FleetDeployment, string, string[]][] = [
@@ -40,7 +40,9 @@ Deno.test("deploymentState() and the advice understand what the operator writes"
 });
 
 Deno.test("the advice for a deployment without targets has the labels to look for", () => {
-  const [advice] = deploymentAdvice(withStatus({ counts: { targets: 0, ready: 0, failed: 0, pending: 0 } }));
+  const [advice] = deploymentAdvice(
+    withStatus({ counts: { targets: 0, ready: 0, failed: 0, pending: 0, waiting: 0, due: 0 } }),
+  );
   assertEquals(advice?.steps, [
     "compare allowedGroups and targetSelector with the devices: fleetctl get devices -l site=lab -l rack=7",
   ]);

@@ -15,11 +15,12 @@ import { type Block, numberColumn, section, tableBlock, toned } from "../display
 import { ageOf, joined, withDetail } from "../display/format.ts";
 import { brakeApplies } from "./brake.ts";
 import type { Tally } from "./tally.ts";
+import type { Verdict } from "./verdict.ts";
 
 /** A resource, with what tells one of its rollouts from the next. */
 export interface Versioned {
   readonly metadata: StoredMetadata;
-  readonly spec: Pick<RolloutHistoryRecord, "version" | "revision">;
+  readonly spec: Pick<RolloutHistoryRecord, "version" | "revision" | "artifacts" | "podmanV0">;
 }
 
 const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
@@ -31,6 +32,7 @@ export interface RolloutSnapshot {
   readonly tally: Tally<keyof RolloutCounts>;
   /** The earliest sign of this version and revision. */
   readonly startMs: number;
+  readonly verdict?: Verdict;
 }
 
 function countsOf({ tally }: RolloutSnapshot): RolloutCounts {
@@ -55,6 +57,7 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
     progress: tally.progress(Date.parse(startedAt)),
     startedAt,
     end: continued?.end,
+    good: continued === undefined ? false : continued.good,
   });
 }
 
@@ -79,6 +82,19 @@ export function rolloutOf(
   return latest?.version === spec.version && latest.revision === spec.revision ? latest : undefined;
 }
 
+/** Adds what an undo needs: what was rolled out, with its latest URLs, and whether that went well. */
+function withContent(
+  record: RolloutHistoryRecord,
+  { resource: { spec }, tally, verdict }: RolloutSnapshot,
+): RolloutHistoryRecord {
+  // The few devices that are left while another resource takes over do not speak for all.
+  const isMinority = tally.count("targets") * 2 <= record.targets;
+  const judged = verdict === undefined || isMinority ? record : { ...record, good: verdict === "good" };
+  const whole = defined({ ...judged, artifacts: spec.artifacts, podmanV0: spec.podmanV0 });
+  // With room for the `end` that it gets later.
+  return fitsHistory({ ...whole, end: { reason: "Replaced", at: record.startedAt } }) ? whole : judged;
+}
+
 interface HistoryFacts {
   readonly nowMs: number;
   /** Undefined if no resource has the name. */
@@ -94,8 +110,8 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   const records = [...stored];
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
-    if (known === undefined) records.push(recordOf(snapshot));
-    else if (isNews(snapshot, known)) records[records.indexOf(known)] = recordOf(snapshot, known);
+    const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
+    records[known === undefined ? records.length : records.indexOf(known)] = withContent(furthest, snapshot);
   }
   const present = resource && rolloutOf(resource, records);
   const own = resource && resourceIdentity(resource.metadata);

@@ -5,9 +5,10 @@
  */
 import type { Device } from "../../contracts/device_resource.ts";
 import { OPERATOR_HEARTBEAT_MS, STALE_AFTER_MS } from "../../contracts/limits.ts";
+import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
-import { deploymentOutcome, deploymentTargetState } from "../deployments/deployment_counts.ts";
+import { deploymentOutcome, entryState } from "../deployments/deployment_counts.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness } from "../devices/liveness.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
@@ -67,7 +68,7 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
       const entry = reportedValue(desired);
       if (entry === undefined) continue;
       const { deploymentId, generation } = entry;
-      if (deploymentTargetState(generation, generation, reportedValue(status) ?? null) !== "pending") continue;
+      if (entryState(generation, reportedValue(status)) !== "pending") continue;
       counts.set(deploymentId, (counts.get(deploymentId) ?? 0) + 1);
     }
   }
@@ -132,9 +133,15 @@ export async function readRunTally(view: FleetView, fleet: FleetAccess, { metada
 export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, deploymentId: string): Problem {
   const { found, problem } = await fleet.deployments({ deploymentId });
   const tally = new DeploymentTally();
-  for (const { desired, deviceId, status } of found) {
-    const entry = reportedValue(desired);
+  const spec = view.deployments.values().find(({ metadata }) => resourceIdentity(metadata).uid === deploymentId)?.spec;
+  const identity = spec && workloadIdentity(spec);
+  for (const { desired, deviceId, entry, status } of found) {
     if (entry === undefined) continue;
+    if (entry.identity !== identity) {
+      // It waits for its turn, and how another workload went on it says nothing about this one.
+      tally.add(deviceId, { device: view.devices.get(deviceId) });
+      continue;
+    }
     const report = status.kind === "value" ? { ...status.value, receivedAtMs: status.receivedAtMs } : null;
     const outcome = deploymentOutcome({ generation: entry.generation, report });
     const device = view.devices.get(deviceId);

@@ -59,7 +59,7 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
     await note(terminal, `cannot list the deployment's devices: ${problem}`);
     return EXIT.error;
   }
-  const targets = targetsOfDeployment(generation, found)
+  const targets = targetsOfDeployment(deployment, found, devices)
     .map((target) => ({ ...target, device: devices.get(target.deviceId) }))
     .filter(({ device, state }) => isSelected(device, selector) && (phase === "targets" || phase === state));
   return await printTargets(targets, options, context, {

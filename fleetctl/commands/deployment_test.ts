@@ -71,7 +71,8 @@ async function sampleFleet(): Promise<MemoryFleet> {
 }
 
 async function tell(fleet: MemoryFleet, id: string, uid: string, generation: number): Promise<void> {
-  const entry = { schema: 1, deploymentId: uid, name: "web", generation };
+  const { podmanV0 } = (await fleet.access.store.get("FleetDeployment", "web"))?.spec ?? {};
+  const entry = { schema: 1, deploymentId: uid, name: "web", generation, podmanV0 };
   await fleet.reportAt(BUCKETS.desiredState, desiredEntryKey(id, uid), entry, 3_600_000);
   const counted = { schema: 1, generation: 1, entries: 1, updatedAt: ago(3_600_000) };
   await fleet.reportAt(BUCKETS.desiredState, generationKey(id), counted, 3_600_000);
@@ -196,4 +197,13 @@ Deno.test("status does not read a deployment's reports if it waits only for offl
     return (await readFleetView(fleet.access)).view.deploymentTallies.has(uid);
   };
   assertEquals([await tallied([]), await tallied(["on"])], [false, true]);
+});
+
+Deno.test("deployment devices lists a device that waits for its first workload as pending", async () => {
+  const fleet = await sampleFleet();
+  await fleet.device("new", ["edge"], sampleDeviceStatus(), { site: "lab" });
+  const { metadata, status } = await fleet.access.store.get("FleetDeployment", "web") ?? {};
+  assert(metadata && status);
+  await fleet.access.store.replaceStatus("FleetDeployment", "web", { ...status, waiting: 1 }, metadata.resourceVersion);
+  assertEquals((await devices(fleet, { phase: "pending", output: "name" })).out, "device/device-3\ndevice/new\n");
 });

@@ -39,6 +39,7 @@ Deno.test("release history says who changed what, and outlives the release", asy
     ...recordOf({ resource: stored, tally: new Tally(), startMs: FLEET_NOW_MS }),
     targets: 60,
     current: 45,
+    good: true,
     reasons: [{ reason: "ExitedBeforeReady", devices: 4 }],
     end: { reason: "Deleted", at: ago(0) },
   };

@@ -4,78 +4,65 @@
  *
  * @module
  */
-import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, decodeError } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { sha256Hex } from "../../contracts/digest.ts";
-import {
-  deploymentStatus,
-  type DesiredDeployment,
-  desiredEntry,
-  desiredGeneration,
-  entrySchemaOf,
-  type FleetDeployment,
-  GENERATION_TOKEN,
-} from "../../contracts/fleet_deployment.ts";
-import { bounded } from "../../contracts/formats.ts";
+import type { DeviceEntry } from "../../contracts/deployment_rollout.ts";
+import { type DesiredDeployment, type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import {
   type Contribution,
   DeploymentCounts,
-  deploymentTargetState,
-  type ReportedState,
+  type DeploymentFigures,
 } from "../../fleet/deployments/deployment_counts.ts";
 import type {
   DeploymentFacts,
-  EntryFacts,
   GenerationFacts,
   HeldDesired,
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
+import {
+  deploymentChange,
+  deploymentIndexEntry,
+  type Turn,
+  workloadGenerationOf,
+} from "../../fleet/deployments/rollout.ts";
+import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { addCount } from "../../fleet/rollout/timeline.ts";
+import { sameJson } from "../../fleet/same_json.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
-import { documentBytes, type Interner, tryDecode } from "../runtime/documents.ts";
 import { Deletions } from "./deletions.ts";
+import type { HeldEntry, HeldReport } from "./deployment_documents.ts";
 import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
 
-/** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
-export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
-
-/** A deployment with the entry that its devices get. */
 export interface KnownDeployment extends PlacedDeployment {
   readonly resource: FleetDeployment;
-  readonly entryBytes: Uint8Array;
+  /** Of its workload and revision. */
+  readonly identity: string;
+  readonly attempt: string;
+  readonly workloadGeneration: number;
 }
 
-/** An entry of a device. */
-export interface HeldEntry extends EntryFacts {
-  /** Generation of the deployment; 0 for an entry that cannot be read. */
-  readonly generation: number;
-}
-
-/** A device's report on a deployment. */
-export interface HeldReport extends ReportedState {
-  readonly revision: number;
-  /** The deployment's name, if the device knows it. */
-  readonly name?: string;
-}
+type Held = Pick<HeldDesired, "generation"> & { readonly entries: ReadonlyMap<string, HeldEntry> };
 
 interface DeviceRecord extends HeldDesired {
   readonly entries: Map<string, HeldEntry>;
+  /** By the UID of each deployment that is placed on the device. */
+  readonly turns: Map<string, Turn>;
   generation: GenerationFacts | null;
   readonly reports: Map<string, HeldReport>;
 }
 
 /** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
-export class DeploymentCache implements DeploymentFacts {
+export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
   readonly counts = new DeploymentCounts();
+  readonly rollouts = new RolloutIndex();
   /** Deployments whose devices have not all been reconciled since the spec changed. */
   readonly placing = new Set<string>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
+  /** How many devices have a turn, by the deployment's name. */
+  readonly #turns = new Map<string, number>();
   readonly #devices = new Map<string, DeviceRecord>();
 
   constructor(clock?: Clock) {
@@ -104,7 +91,7 @@ export class DeploymentCache implements DeploymentFacts {
   }
 
   /** A device's keys in `desired-state`. */
-  held(id: string): HeldDesired {
+  held(id: string): Held {
     return this.#devices.get(id) ?? NOTHING;
   }
 
@@ -113,22 +100,35 @@ export class DeploymentCache implements DeploymentFacts {
     return this.#devices.get(id)?.reports ?? NO_REPORTS;
   }
 
-  /** Devices that have an entry with this deployment name or UID. */
+  /** Devices that have an entry with this deployment name or UID, or wait for one. */
   *holders(name: string, uid: string | undefined): Generator<string, void, undefined> {
-    for (const [id, { entries }] of this.#devices) {
-      const has = uid !== undefined && entries.has(uid);
+    for (const [id, { entries, turns }] of this.#devices) {
+      const has = uid !== undefined && (entries.has(uid) || turns.has(uid));
       if (has || [...entries.values()].some((entry) => entry.name === name)) yield id;
     }
   }
 
-  /** The targets of a deployment that have neither succeeded nor failed at a generation. Scans the whole fleet. */
-  *pending(uid: string, generation: number): Generator<string, void, undefined> {
-    for (const [id, { entries, reports }] of this.#devices) {
-      const entry = entries.get(uid);
-      if (entry && deploymentTargetState(generation, entry.generation, reports.get(uid) ?? null) === "pending") {
-        yield id;
-      }
+  countsOf({ identity, uid }: KnownDeployment): DeploymentFigures {
+    return this.counts.countsOf(uid, identity);
+  }
+
+  /** Whether any device has been found to be a target of the deployment. */
+  hasTurns(name: string): boolean {
+    return this.#turns.has(name);
+  }
+
+  /** Scans the whole fleet. */
+  *contributions(uid: string): Generator<readonly [id: string, Contribution], void, undefined> {
+    for (const [id, record] of this.#devices) {
+      const contribution = contributionOf(record, uid);
+      if (contribution !== undefined) yield [id, contribution];
     }
+  }
+
+  /** Scans the fleet until it finds one. */
+  entryOfGeneration(uid: string, generation: number): DesiredDeployment | undefined {
+    const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
+    return contents.find((content) => content?.generation === generation)?.document;
   }
 
   /** The deployment names in all entries and reports. Scans the whole fleet. */
@@ -148,17 +148,17 @@ export class DeploymentCache implements DeploymentFacts {
 
   putDeployment(resource: FleetDeployment): ResourceChange {
     const { creationTimestamp, name } = resource.metadata;
-    const { generation, uid } = resourceIdentity(resource.metadata);
+    const { uid } = resourceIdentity(resource.metadata);
     const before = this.#byName.get(name);
     const change = resourceChange(before?.resource ?? null, resource);
     if (change === "none") return change;
     this.deletions.delete(name);
     if (before !== undefined && before.uid !== uid) this.#names.delete(before.uid);
     this.#names.set(uid, name);
-    const entry = before !== undefined && change === "status" ? before : entryOf(resource);
-    const { entryBytes, entryDigest } = entry;
+    const { attempts: [attempt = ""], identity } = deploymentChange(resource);
+    const workloadGeneration = workloadGenerationOf(resource, before);
     const { spec } = resource;
-    this.#byName.set(name, { uid, name, generation, spec, creationTimestamp, entryBytes, entryDigest, resource });
+    this.#byName.set(name, { uid, name, spec, creationTimestamp, resource, identity, attempt, workloadGeneration });
     return change;
   }
 
@@ -178,6 +178,19 @@ export class DeploymentCache implements DeploymentFacts {
       if (entry === null) entries.delete(token);
       else entries.set(token, entry);
     });
+  }
+
+  /** Replaces all turns of a device. @returns the UIDs of the deployments whose turn has changed */
+  putTurns(id: string, turns: ReadonlyMap<string, Turn>): string[] {
+    const before = this.#devices.get(id)?.turns ?? new Map<string, Turn>();
+    // Old ones first: a deployment may have taken the name of another.
+    const changed = [...new Set([...before.keys(), ...turns.keys()])]
+      .filter((uid) => !sameJson(before.get(uid), turns.get(uid)));
+    for (const uid of changed) {
+      const turn = turns.get(uid);
+      this.#change(id, uid, (record) => turn === undefined ? record.turns.delete(uid) : record.turns.set(uid, turn));
+    }
+    return changed;
   }
 
   putGeneration(id: string, generation: GenerationFacts | null): void {
@@ -221,46 +234,49 @@ export class DeploymentCache implements DeploymentFacts {
   #change(id: string, token: string, change: (record: DeviceRecord) => void): boolean {
     const record = this.#record(id);
     const before = contributionOf(record, token);
+    this.#index(id, token, record, false);
     change(record);
+    this.#index(id, token, record, true);
     const moved = this.counts.move(token, id, before, contributionOf(record, token));
     this.#forgetIfEmpty(id, record);
     return moved;
   }
 
+  #index(id: string, uid: string, { entries, reports, turns }: DeviceRecord, isPresent: boolean): void {
+    const turn = turns.get(uid);
+    if (turn === undefined) return;
+    addCount(this.#turns, turn.name, isPresent ? 1 : -1);
+    const view = { entry: deviceEntry(entries.get(uid)), report: reports.get(uid) };
+    this.rollouts.set(id, deploymentIndexEntry(turn, view), isPresent);
+  }
+
   #record(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
-      record = { entries: new Map(), generation: null, reports: new Map() };
+      record = { entries: new Map(), turns: new Map(), generation: null, reports: new Map() };
       this.#devices.set(id, record);
     }
     return record;
   }
 
-  #forgetIfEmpty(id: string, { entries, generation, reports }: DeviceRecord): void {
-    if (entries.size === 0 && generation === null && reports.size === 0) this.#devices.delete(id);
+  #forgetIfEmpty(id: string, { entries, generation, reports, turns }: DeviceRecord): void {
+    if (entries.size + reports.size + turns.size === 0 && generation === null) this.#devices.delete(id);
   }
 }
 
-const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
-const NOTHING: HeldDesired = { entries: new Map(), generation: null };
+const NOTHING: Held = { entries: new Map(), generation: null };
 const NO_REPORTS: ReadonlyMap<string, HeldReport> = new Map();
 
-function contributionOf({ entries, reports }: DeviceRecord, uid: string): Contribution | undefined {
-  const entry = entries.get(uid);
-  return entry === undefined ? undefined : { generation: entry.generation, report: reports.get(uid) ?? null };
+function contributionOf({ entries, reports, turns }: DeviceRecord, uid: string): Contribution | undefined {
+  const [entry, turn] = [entries.get(uid), turns.get(uid)];
+  if (entry === undefined && turn === undefined) return undefined;
+  const { generation = 0, identity } = entry?.content ?? {};
+  const isAvailable = turn !== undefined && turn.isOnline && !turn.isOnHold;
+  return { identity, generation, report: reports.get(uid) ?? null, isAvailable };
 }
 
-function entryOf({ metadata, spec }: FleetDeployment): Pick<KnownDeployment, "entryBytes" | "entryDigest"> {
-  const { generation, uid } = resourceIdentity(metadata);
-  const document: DesiredDeployment = {
-    schema: entrySchemaOf(spec.podmanV0),
-    deploymentId: uid,
-    name: metadata.name,
-    generation,
-    podmanV0: spec.podmanV0,
-  };
-  const entryBytes = documentBytes(document);
-  return { entryBytes, entryDigest: sha256Hex(entryBytes) };
+export function deviceEntry(held: HeldEntry | undefined): DeviceEntry | undefined {
+  return held?.content && { ...held.content, receivedAtMs: held.receivedAtMs };
 }
 
 /** Splits `<device>.<token>` at the first dot. */
@@ -285,47 +301,4 @@ class DeviceKeys implements KeySet {
   *[Symbol.iterator](): Iterator<string> {
     for (const [token, ids] of this.#idsByToken) for (const id of ids) yield `${id}.${token}`;
   }
-}
-
-/** What to cache of a document. A malformed one yields a placeholder and its problem. */
-interface ReadDocument<T> {
-  readonly held: T;
-  readonly problem?: string;
-}
-
-/** Reads an entry. All devices of a deployment get the same bytes, which are decoded only once. */
-export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<HeldEntry> {
-  const sha256 = sha256Hex(entry.value);
-  const decode = () => {
-    const { deploymentId, generation, name } = decodeBytes(desiredEntry, entry.value, DESIRED_MAX_BYTES);
-    if (deploymentId !== token) throw decodeError("deploymentId", "is not the one of the key");
-    return { name, generation };
-  };
-  const shared = interner.sharedBy(`${token} ${sha256}`, () => ({ ...tryDecode(decode), digest: sha256 }));
-  const { name, generation } = shared.value ?? { name: null, generation: 0 };
-  const held = { name, generation, digest: shared.digest, revision: entry.revision };
-  return defined({ held, problem: shared.problem });
-}
-
-/** Reads a device's generation. */
-export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
-  const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
-  if (problem !== undefined) return { held: { revision, value: null }, problem };
-  return { held: { revision, value: { generation: value.generation, entries: value.entries } } };
-}
-
-/** Reads a device's report on a deployment. A malformed report counts as pending. */
-export function readReport(entry: BusEntry, id: string, uid: string, interner: Interner): ReadDocument<HeldReport> {
-  const { receivedAtMs, revision } = entry;
-  const { value, problem } = tryDecode(() => {
-    const status = decodeBytes(deploymentStatus, entry.value, documentMaxBytes(BUCKETS.deploymentStatus));
-    if (status.deviceId !== id) throw decodeError("deviceId", "is not the device of the key");
-    if (status.deploymentId !== uid) throw decodeError("deploymentId", "is not the one of the key");
-    return status;
-  });
-  if (problem !== undefined) return { held: { revision, receivedAtMs, phase: "pending" }, problem };
-  const { phase, generation, name } = value;
-  const failure = phase === "failed" ? value.error ?? value.reason : undefined;
-  const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
-  return { held: defined({ revision, receivedAtMs, phase, name: name && interner.text(name), generation, error }) };
 }

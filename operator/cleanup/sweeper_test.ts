@@ -15,7 +15,7 @@ import { MARKER_MIN_AGE_MS } from "./retention.ts";
 import { SWEEP_ENTRIES_MAX, SWEEP_INTERVAL_MS, Sweeper, type SweeperContext } from "./sweeper.ts";
 
 const REPORTS = BUCKETS.deploymentStatus;
-const ENTRY = { name: "web", generation: 1, digest: "", revision: 1 };
+const ENTRY = { name: "web", receivedAtMs: 0, revision: 1 };
 const REPORT = { name: "db", phase: "ready", receivedAtMs: 0, revision: 1 } as const;
 
 async function open(changes: Partial<SweeperContext> = {}) {

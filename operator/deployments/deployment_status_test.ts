@@ -3,7 +3,7 @@ import { type FleetDeploymentStatus, fleetDeploymentStatus } from "../../contrac
 import { DETAIL_MAX_CHARS } from "../../contracts/limits.ts";
 import { Tally } from "../../fleet/rollout/tally.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployments.ts";
+import { type DeploymentStatusFacts, nextDeploymentStatus } from "./deployment_status.ts";
 
 const NOW_MS = Date.parse("2026-06-01T12:00:00.000Z");
 
@@ -12,7 +12,7 @@ function facts(changes: Partial<DeploymentStatusFacts> = {}): DeploymentStatusFa
     nowMs: NOW_MS,
     generation: 2,
     spec: deployment({ name: "web" }).spec,
-    counts: { targets: 4, ready: 4, failed: 0, pending: 0 },
+    counts: { targets: 4, ready: 4, failed: 0, pending: 0, waiting: 0, due: 0 },
     placing: false,
     ...changes,
   };
@@ -39,6 +39,7 @@ Deno.test("the status is ready when all targets are ready", () => {
     "Ready True AllReady: 4 of 4 targets are ready",
     "Progressing False NothingLeft: 0 pending",
     "Degraded False NoFailures: no target has failed",
+    "Held False NotHeld: nothing holds the deployment",
   ]);
 });
 
@@ -48,7 +49,7 @@ Deno.test("the status counts pending and failed targets", () => {
   const status = nextDeploymentStatus(
     undefined,
     facts({
-      counts: { targets: 6, ready: 1, failed: 2, pending: 3 },
+      counts: { targets: 6, ready: 1, failed: 2, pending: 3, waiting: 0, due: 3 },
       lastError: tally.lastError,
     }),
   );
@@ -58,6 +59,7 @@ Deno.test("the status counts pending and failed targets", () => {
     "Ready False NotAllReady: 1 of 6 targets are ready",
     "Progressing True Pending: 3 pending, 2 failed and tried again",
     "Degraded True DevicesFailed: 2 failed",
+    "Held False NotHeld: nothing holds the deployment",
   ]);
 });
 
@@ -67,7 +69,10 @@ Deno.test("the status is not ready while devices are being assigned", () => {
     "Ready False Placing: 4 of 4 targets are ready, and placement is still in progress",
     "Progressing True Placing: 0 pending",
   ]);
-  const nowhere = nextDeploymentStatus(undefined, facts({ counts: { targets: 0, ready: 0, failed: 0, pending: 0 } }));
+  const nowhere = nextDeploymentStatus(
+    undefined,
+    facts({ counts: { targets: 0, ready: 0, failed: 0, pending: 0, waiting: 0, due: 0 } }),
+  );
   assertEquals(conditions(nowhere)[1], "Ready False NoTargets: it is placed on no device");
 });
 

@@ -1,39 +1,30 @@
 /**
  * The deployment controller: watches deployments, desired state and the devices' reports, enqueues the devices that a
- * change affects, and writes each deployment's status.
+ * change affects, advances each rollout and writes the status.
  *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { decodeError } from "../../contracts/codec.ts";
-import {
-  type FleetDeployment,
-  type FleetDeploymentSpec,
-  type FleetDeploymentStatus,
-  GENERATION_TOKEN,
-} from "../../contracts/fleet_deployment.ts";
+import { type FleetDeployment, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
 import { deviceId, uuid } from "../../contracts/formats.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import { workloadProblems } from "../../contracts/workload_rules.ts";
-import {
-  acceptedCondition,
-  type ConditionInput,
-  isRefusal,
-  nextConditions,
-  offlineTargetsLeft,
-  stalled,
-} from "../../fleet/conditions.ts";
-import type { DeploymentFigures } from "../../fleet/deployments/deployment_counts.ts";
-import { isOnHold } from "../../fleet/devices/holds.ts";
+import { isRefusal } from "../../fleet/conditions.ts";
+import { deploymentSnapshot, versionedDeployment } from "../../fleet/deployments/history.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
+import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { DeploymentCache, readEntry, readGeneration, readReport, splitKey } from "../cache/deployment_cache.ts";
+import { DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
+import { readEntry, readGeneration, readReport } from "../cache/deployment_documents.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
+import { RolloutHistory } from "../rollout/history.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { nextDeploymentStatus } from "./deployment_status.ts";
 import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
+import { Staging } from "./staging.ts";
 
 /**
  * Prefix of a marker in the device queue; no device id can start with it. The marker is enqueued behind all devices that
@@ -41,26 +32,49 @@ import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
  */
 const PLACED_MARK = "=";
 
-/** How often, at most, to check whether the targets that a deployment waits for have gone offline or come back. */
-const OFFLINE_LOOK_MIN_MS = 1_000;
-/** Each check scans the fleet, and goes on for as long as a target is offline. So a larger fleet is checked less often. */
-const OFFLINE_LOOK_MS_PER_DEVICE = 0.3;
+/** The operator's context, and the interval that the default soak follows from. */
+export interface DeploymentsContext extends OperatorContext {
+  readonly heartbeatIntervalMs: number;
+}
 
 /** Reconciles deployments by name, and the desired state of devices by id. */
 export class Deployments {
   readonly #context: OperatorContext;
   readonly #cache: DeploymentCache;
+  readonly #staging: Staging;
+  readonly #history: RolloutHistory;
   readonly #desired: DesiredStateReconciler;
   readonly #status: StatusWriter<"FleetDeployment">;
   readonly #devices: Queue;
   readonly #deployments: Queue;
   /** Markers that have come up once. They go round again so that reconciles still in flight can finish. */
   readonly #almostPlaced = new Set<string>();
+  /** Deployments that were under way before this operator saw them, until they are placed. */
+  readonly #resuming = new Set<string>();
+  readonly #unreadable = new Set<string>();
 
-  constructor(context: OperatorContext, cache: DeploymentCache = new DeploymentCache()) {
-    const { bucket, inform, queue, store } = this.#context = context;
+  constructor(context: DeploymentsContext, cache: DeploymentCache = new DeploymentCache()) {
+    const { bucket, inform, queue, store, time } = this.#context = context;
     this.#cache = cache;
-    this.#desired = new DesiredStateReconciler(context, cache, (uid) => this.#enqueueByUid(uid));
+    this.#staging = new Staging({
+      ...context,
+      enqueue: (name) => this.#deployments.add(name),
+      enqueueDevice: (id) => this.enqueueDevice(id),
+    }, cache);
+    this.#history = new RolloutHistory(context, {
+      kind: "FleetDeployment",
+      names: () => Array.from(cache.deployments, ({ name }) => name),
+      resource: (name) => {
+        const known = cache.named(name);
+        return this.#unreadable.has(name) ? "unreadable" : known && versionedDeployment(known.resource);
+      },
+      hasTargets: (name) => cache.hasTurns(name),
+      snapshots: (names) =>
+        names.flatMap((name) => cache.named(name) ?? []).map((known) =>
+          deploymentSnapshot(known, cache.contributions(known.uid), time.nowMs())
+        ),
+    });
+    this.#desired = new DesiredStateReconciler(context, cache, this.#staging, (uid) => this.#enqueueByUid(uid));
     this.#status = new StatusWriter("FleetDeployment", context, (written) => cache.putDeployment(written));
     this.#devices = queue("desired-state", (key) => this.#reconcileDeviceOrMarker(key));
     this.#deployments = queue("deployment", (name) => this.reconcile(name));
@@ -78,7 +92,7 @@ export class Deployments {
     inform(storeSource(store, "FleetDeployment"), {
       cachedKeys: () => new Set([...cache.deployments].map(({ name }) => name)),
       onPut: (entry) => this.#onDeployment(entry),
-      onDelete: (name, how) => this.#onDeploymentGone(name, how === "deleted"),
+      onDelete: (name, how) => this.#onDeploymentGone(name, how),
     });
   }
 
@@ -92,37 +106,47 @@ export class Deployments {
     for (const id of this.#cache.deviceIds) this.enqueueDevice(id);
   }
 
-  /** Writes the status of a deployment; see {@link Reconcile}. */
+  /** Advances a deployment's rollout and writes its status; see {@link Reconcile}. */
   async reconcile(name: string): Promise<number | null> {
     const deployment = this.#cache.named(name);
-    if (deployment === undefined) return null;
-    const { generation, resource, uid } = deployment;
+    if (deployment === undefined) return await this.#cleanUp(name);
+    // The brake would judge by the few devices that a starting operator has looked at.
+    if (this.#resuming.has(name)) return null;
+    const retryMs = await this.#staging.step(deployment);
+    this.#history.onVerdict(name, this.#staging.verdict(deployment));
+    return soonest(retryMs, await this.#writeStatus(name));
+  }
+
+  async #writeStatus(name: string): Promise<number | null> {
+    const deployment = this.#cache.named(name);
+    const rollout = deployment && this.#staging.summary(deployment);
+    // A status without a rollout would pass for that of an older operator, whose deployments have no waves.
+    if (deployment === undefined || rollout === undefined) return null;
+    const { identity, resource, uid, workloadGeneration } = deployment;
     const placing = this.#cache.placing.has(name);
     // An operator restart must not send a placed deployment back to `Placing`.
     if (placing && wasPlaced(resource)) return null;
-    const { fleet, statusWriteIntervalMs, time } = this.#context;
-    const nowMs = time.nowMs();
-    const counts = this.#cache.counts.countsOf(uid, generation);
-    const excusesOffline = resource.spec.waitForOffline === false && counts.pending > 0;
-    // Spares the scan while the status cannot be written anyway.
-    const waitMs = excusesOffline ? this.#status.throttle.waitMs(resource.metadata.uid) : 0;
-    if (waitMs > 0) return waitMs;
-    const isDue = (id: string) => {
-      const device = fleet.device(id)?.device;
-      return device?.status?.liveness === "Online" && !isOnHold(device, nowMs);
-    };
     const status = nextDeploymentStatus(resource.status, {
-      nowMs,
+      nowMs: this.#context.time.nowMs(),
       generation: resource.metadata.generation,
       spec: resource.spec,
-      counts,
+      counts: this.#cache.countsOf(deployment),
       placing,
-      areAllPendingOffline: excusesOffline && !this.#cache.pending(uid, generation).some(isDue),
-      lastError: this.#cache.counts.lastErrorOf(uid, generation),
+      rollout,
+      isUnderWay: !Iterator.from(this.#cache.rollouts.inLine(name, "underWay")).next().done,
+      workloadGeneration,
+      lastGoodGeneration: this.#staging.staged(deployment).good[0]?.generation,
+      lastError: this.#cache.counts.lastErrorOf(uid, identity),
     });
-    const retryMs = await this.#status.write(resource, status);
-    if (retryMs !== null || !excusesOffline) return retryMs;
-    return Math.max(statusWriteIntervalMs, OFFLINE_LOOK_MIN_MS, fleet.size * OFFLINE_LOOK_MS_PER_DEVICE);
+    return await this.#status.write(resource, status);
+  }
+
+  /** A deployment that is only lost or unreadable keeps its records while devices have it: it may come back. */
+  async #cleanUp(name: string): Promise<null> {
+    const isGone = this.#cache.isDeleted(name) ||
+      (!this.#unreadable.has(name) && this.#cache.holders(name, undefined).next().done);
+    if (isGone) await this.#staging.remove(name);
+    return null;
   }
 
   async #reconcileDeviceOrMarker(key: string): Promise<number | null> {
@@ -132,6 +156,7 @@ export class Deployments {
       this.#almostPlaced.add(name);
       return LOST_RACE_PAUSE_MS;
     }
+    this.#resuming.delete(name);
     if (this.#cache.placing.delete(name)) this.#deployments.add(name);
     return null;
   }
@@ -139,9 +164,12 @@ export class Deployments {
   #onDeployment({ key: name, resource, problem }: StoreEntry<"FleetDeployment">): void {
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
     malformed.report(BUCKETS.resources, name, problem);
-    if (resource === undefined) return this.#onDeploymentGone(name, false);
+    if (resource === undefined) return this.#onDeploymentGone(name, "unreadable");
     this.#desired.forget(name);
+    this.#unreadable.delete(name);
     const before = this.#cache.named(name);
+    this.#history.beforeChange(name, before?.resource ?? null, resource);
+    if (before === undefined && resource.status?.rollout !== undefined) this.#resuming.add(name);
     const change = this.#cache.putDeployment(resource);
     if (change === "status") this.#deployments.addAfter(name, foreignWriteSettleMs);
     if (change !== "spec") return;
@@ -153,12 +181,17 @@ export class Deployments {
     this.#devices.add(PLACED_MARK + name);
   }
 
-  #onDeploymentGone(name: string, isDeleted: boolean): void {
+  #onDeploymentGone(name: string, how: Deletion | "unreadable"): void {
+    const isDeleted = how === "deleted";
     this.#desired.forget(name);
     const before = this.#cache.named(name);
+    if (isDeleted) this.#history.beforeChange(name, before?.resource ?? null, null);
+    this.#unreadable[how === "unreadable" ? "add" : "delete"](name);
+    this.#resuming.delete(name);
     this.#cache.dropDeployment(name, isDeleted);
     if (isDeleted) {
       for (const id of this.#cache.holders(name, before?.uid)) this.enqueueDevice(id);
+      this.#deployments.add(name);
     } else if (before !== undefined) {
       const message = "a deployment is missing or unreadable; its devices keep running it";
       this.#context.log.state(`deployment ${name}`, message, { deployment: name }, "warn");
@@ -209,8 +242,11 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     if (recounted) this.#enqueueByUid(uid);
-    // A device's reports decide whether it may get its first generation.
-    if (this.#cache.held(id).generation === null) this.#enqueueDeviceLater(id);
+    // A device's reports decide whether it may get its first generation, and what it runs until its turn.
+    const { entries, generation } = this.#cache.held(id);
+    const isOfEarlier =
+      entries.get(uid)?.content?.identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
+    if (generation === null || isOfEarlier) this.#enqueueDeviceLater(id);
   }
 
   #enqueueDeviceLater(id: string): void {
@@ -219,7 +255,9 @@ export class Deployments {
 
   #enqueueByUid(uid: string): void {
     const name = this.#cache.nameOf(uid);
-    if (name !== undefined) this.#deployments.add(name);
+    if (name === undefined) return;
+    this.#deployments.add(name);
+    this.#history.onCounts(name);
   }
 }
 
@@ -241,68 +279,4 @@ function wasPlaced({ metadata, status }: FleetDeployment): boolean {
   return status.conditions?.some(({ type, reason }) =>
     (type === "Ready" || type === "Reconciling") && reason !== "Placing"
   ) === true;
-}
-
-/** The inputs of a deployment's status. */
-export interface DeploymentStatusFacts {
-  readonly nowMs: number;
-  readonly generation: number;
-  readonly spec: FleetDeploymentSpec;
-  readonly counts: DeploymentFigures;
-  /** Whether some affected devices have not been reconciled since the spec changed. */
-  readonly placing: boolean;
-  /** Set only under `waitForOffline: false`. A target on hold counts as offline. */
-  readonly areAllPendingOffline?: boolean;
-  readonly lastError?: string | undefined;
-}
-
-/** Counts, the latest error, and conditions that say in one line what is stuck. */
-export function nextDeploymentStatus(
-  previous: FleetDeploymentStatus | undefined,
-  facts: DeploymentStatusFacts,
-): FleetDeploymentStatus {
-  const { counts: { targets, ready, failed, pending }, generation, lastError, nowMs, spec } = facts;
-  // One target must be ready, or nothing would show that the containers work.
-  const isOnlyOfflineLeft = facts.areAllPendingOffline && !facts.placing && ready > 0 && failed === 0;
-  // Devices try again, so a failure is final only if the workload breaks a rule that the API server does not check.
-  const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
-  const stated = [
-    acceptedCondition(spec, "deployment"),
-    isOnlyOfflineLeft ? offlineTargetsLeft(readyCondition(facts).message) : readyCondition(facts),
-    progressing(facts),
-    degraded(facts),
-    ...problem === undefined ? [] : [stalled("InvalidWorkload", problem.message)],
-  ];
-  return {
-    targets,
-    ready,
-    failed,
-    pending,
-    ...(lastError === undefined ? {} : { lastError }),
-    conditions: nextConditions(previous?.conditions, stated, nowMs, generation),
-    observedGeneration: generation,
-  };
-}
-
-function readyCondition({ counts: { targets, ready }, placing }: DeploymentStatusFacts): ConditionInput {
-  const done = targets > 0 && ready === targets && !placing;
-  const reason = placing ? "Placing" : targets === 0 ? "NoTargets" : done ? "AllReady" : "NotAllReady";
-  const message = targets === 0 && !placing
-    ? "it is placed on no device"
-    : `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
-  return { type: "Ready", status: done ? "True" : "False", reason, message };
-}
-
-function progressing({ counts: { pending, failed }, placing }: DeploymentStatusFacts): ConditionInput {
-  const message = `${pending} pending${failed === 0 ? "" : `, ${failed} failed and tried again`}`;
-  if (placing) return { type: "Progressing", status: "True", reason: "Placing", message };
-  if (pending > 0) return { type: "Progressing", status: "True", reason: "Pending", message };
-  return { type: "Progressing", status: "False", reason: "NothingLeft", message };
-}
-
-function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {
-  if (failed === 0) {
-    return { type: "Degraded", status: "False", reason: "NoFailures", message: "no target has failed" };
-  }
-  return { type: "Degraded", status: "True", reason: "DevicesFailed", message: `${failed} failed` };
 }

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
@@ -10,13 +11,20 @@ import { Deployments } from "./deployments.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
 const OTHER_UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a22";
+const { podmanV0 } = deployment({ name: "web" }).spec;
+const IDENTITY = workloadIdentity({ podmanV0 });
 
 /** The deployment controller, fed by hand. */
 class World extends FakeOperatorContext {
   readonly fleet = this.context.fleet;
   readonly cache = new DeploymentCache();
-  readonly deployments = new Deployments(this.context, this.cache);
+  readonly deployments = new Deployments({ ...this.context, heartbeatIntervalMs: 1_000 }, this.cache);
   #revision = 0;
+
+  /** Without the history's queues. */
+  override enqueued(): string[] {
+    return super.enqueued().filter((line) => !line.startsWith("deployment-"));
+  }
 
   device(name: string, groups: string[]): void {
     const { metadata } = deployment({ name });
@@ -58,7 +66,7 @@ class World extends FakeOperatorContext {
   }
 
   entry(id: string, uid = UID, generation = 1): void {
-    this.desired(`${id}.${uid}`, { schema: 1, deploymentId: uid, name: "web", generation });
+    this.desired(`${id}.${uid}`, { schema: 1, deploymentId: uid, name: "web", generation, podmanV0 });
   }
 }
 
@@ -91,12 +99,12 @@ Deno.test("an observed deletion enqueues the deployment's devices, and an unobse
   world.put();
   world.enqueued();
   world.storeEvent("FleetDeployment", { kind: "delete", name: "web" });
-  assertEquals([world.enqueued(), world.cache.isDeleted("web")], [["desired-state d1"], true]);
+  assertEquals([world.enqueued(), world.cache.isDeleted("web")], [["desired-state d1", "deployment web"], true]);
   // Deleted while nobody watched: its marker comes at the next start, before anything is known of it.
   const next = new World();
   next.entry("d1");
   next.storeEvent("FleetDeployment", { kind: "delete", name: "web" });
-  assertEquals(next.enqueued(), ["desired-state d1 later", "desired-state d1"]);
+  assertEquals(next.enqueued(), ["desired-state d1 later", "desired-state d1", "deployment web"]);
   next.put();
   assertEquals(next.cache.isDeleted("web"), false);
 });
@@ -120,7 +128,7 @@ Deno.test("the operator ignores its own writes when the watch echoes them", () =
   const world = new World();
   world.put();
   world.enqueued();
-  world.cache.putEntry("d1", UID, { revision: 5, name: "web", digest: "x", generation: 1 });
+  world.cache.putEntry("d1", UID, { revision: 5, name: "web", receivedAtMs: 5 });
   world.desired(`d1.${UID}`, { schema: 1, deploymentId: UID, name: "web", generation: 1 }, 5);
   assertEquals(world.enqueued(), []);
   world.desired(`d1.${UID}`, null, 6);
@@ -137,7 +145,14 @@ Deno.test("a bucket that comes back without documents enqueues every device", ()
     world.desired(`${id}._generation`, { schema: 1, generation: 9, entries: 1, updatedAt: "2026-06-01T00:00:00.000Z" });
     world.report(id, UID);
   }
-  assertEquals(world.cache.counts.countsOf(UID, 1), { targets: 2, ready: 2, failed: 0, pending: 0 });
+  assertEquals(world.cache.counts.countsOf(UID, IDENTITY), {
+    targets: 2,
+    ready: 2,
+    failed: 0,
+    pending: 0,
+    waiting: 0,
+    due: 0,
+  });
   world.enqueued();
   world.bucketEvent(BUCKETS.desiredState, { kind: "restarted" });
   world.entry("d2");
@@ -171,9 +186,9 @@ Deno.test("reports change the counts once, and those of unknown deployments not 
   world.report("d1", UID, { phase: "failed", error: "app: no" });
   assertEquals(world.enqueued(), ["deployment web"]);
   world.report("d1", UID, null);
-  assertEquals([world.enqueued(), world.cache.counts.countsOf(UID, 1)], [
+  assertEquals([world.enqueued(), world.cache.counts.countsOf(UID, IDENTITY)], [
     ["deployment web"],
-    { targets: 1, ready: 0, failed: 0, pending: 1 },
+    { targets: 1, ready: 0, failed: 0, pending: 1, waiting: 0, due: 0 },
   ]);
 });
 

@@ -1,16 +1,16 @@
 import { assertEquals } from "@std/assert";
+import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { ResourceStore } from "../../fleet/resource_store.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import type { FleetCache } from "../cache/fleet_cache.ts";
-import type { OperatorContext } from "../controller/context.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { Deployments } from "./deployments.ts";
 
 /** A reconciler whose writes are listed as reason of `Ready` and number of targets. */
-function world(overrides: Partial<OperatorContext> = {}) {
+function world() {
   const [clock, cache, written] = [new FakeClock(), new DeploymentCache(), [] as string[]];
   let version = 1;
   const replaceStatus = (_kind: string, name: string, status: FleetDeploymentStatus) => {
@@ -19,15 +19,18 @@ function world(overrides: Partial<OperatorContext> = {}) {
     const metadata = { ...resource.metadata, resourceVersion: `w${++version}` };
     return Promise.resolve({ ok: true, resource: { ...resource, metadata, status } });
   };
+  const broker = new MemoryBroker();
+  for (const spec of BUCKET_SPECS) broker.createBucket(spec, 10);
+  const get = (_kind: string, name: string) => Promise.resolve(cache.named(name)?.resource ?? null);
   const { context } = new FakeOperatorContext({
     clock,
-    store: { replaceStatus } as unknown as ResourceStore,
-    ...overrides,
+    bucket: (name) => broker.connect().bucket(name),
+    store: { get, replaceStatus } as unknown as ResourceStore,
   });
-  const reconciler = new Deployments(context, cache);
+  const reconciler = new Deployments({ ...context, heartbeatIntervalMs: 1_000 }, cache);
   const assign = (id: string) => {
     const uid = cache.named("web")?.uid ?? "";
-    cache.putEntry(id, uid, { revision: 1, name: "web", digest: "x", generation: 1 });
+    cache.putEntry(id, uid, { revision: 1, name: "web", receivedAtMs: 0 });
   };
   return { clock, cache, written, reconciler, assign };
 }
@@ -37,12 +40,14 @@ Deno.test("several changes within the interval are coalesced into one write", as
   cache.putDeployment(deployment({ name: "web" }));
   assertEquals(await reconciler.reconcile("web"), null);
   assign("d1");
-  assertEquals(await reconciler.reconcile("web"), 1_000);
+  await clock.advance(100);
+  assertEquals(await reconciler.reconcile("web"), 900);
   assign("d2");
-  await clock.advance(400);
+  await clock.advance(300);
   assertEquals(await reconciler.reconcile("web"), 600);
   await clock.advance(600);
   assertEquals(await reconciler.reconcile("web"), null);
+  await clock.advance(1_000);
   assertEquals(await reconciler.reconcile("web"), null);
   assertEquals(written, ["NoTargets 0", "NotAllReady 2"]);
 });
@@ -74,13 +79,4 @@ Deno.test("a deleted deployment gets no status write", async () => {
   cache.putDeployment(deployment({ name: "web" }));
   cache.dropDeployment("web", true);
   assertEquals([await reconciler.reconcile("web"), written], [null, []]);
-});
-
-Deno.test("a deployment that excuses offline targets scans a large fleet less often than a small one", async () => {
-  for (const [size, pauseMs] of [[10, 1_000], [100_000, 30_000]] as const) {
-    const { assign, cache, reconciler } = world({ fleet: { size, device: () => undefined } as unknown as FleetCache });
-    cache.putDeployment(deployment({ name: "web", waitForOffline: false }));
-    assign("d1");
-    assertEquals(await reconciler.reconcile("web"), pauseMs);
-  }
 });

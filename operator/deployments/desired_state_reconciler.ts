@@ -1,8 +1,8 @@
 /**
  * Writes the desired state of one device.
  *
- * Every write is a compare-and-set on what the plan saw, made only after the device, its groups and the deployments
- * were re-read and found unchanged, so any number of operators can run. Entries go first and the generation that counts
+ * Every write is a compare-and-set on what the plan saw, made only after the device, its groups, the deployments and their
+ * rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the generation that counts
  * them last: a device that sees an interrupted update removes nothing.
  *
  * @module
@@ -14,20 +14,25 @@ import {
   desiredEntryKey,
   generationKey,
 } from "../../contracts/buckets.ts";
+import { type StagedEntry, workloadVersion } from "../../contracts/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import type { DesiredGeneration, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/limits.ts";
 import type { PlacementSubject } from "../../contracts/placement.ts";
 import {
-  type DesiredPlan,
+  type DesiredPlan as Plan,
   firstGeneration,
   type HeldDesired,
   nextGeneration,
   planEntries,
 } from "../../fleet/deployments/desired_plan.ts";
+import { entryContent } from "../../fleet/deployments/entries.ts";
+import type { Turn } from "../../fleet/deployments/rollout.ts";
+import type { Assignment } from "../../fleet/deployments/staging.ts";
 import { activeHolds, holdWaitMs } from "../../fleet/devices/holds.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
-import type { DeploymentCache, HeldEntry } from "../cache/deployment_cache.ts";
+import type { DeploymentCache, KnownDeployment } from "../cache/deployment_cache.ts";
+import type { HeldEntry } from "../cache/deployment_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore } from "../cache/group_source.ts";
 import type { OperatorContext } from "../controller/context.ts";
@@ -35,9 +40,12 @@ import { RecentReads } from "../runtime/recent_reads.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import type { Staging } from "./staging.ts";
 
 /** How long one read of a deployment is reused for the changes of all devices, in ms. */
 export const DEPLOYMENT_REREAD_MS = 1_000;
+
+type DesiredPlan = Plan<KnownDeployment>;
 
 const GENERATION_SCHEMA = 1;
 
@@ -48,13 +56,15 @@ const LOST_RACE = Symbol("lost race");
 export class DesiredStateReconciler {
   readonly #context: OperatorContext;
   readonly #cache: DeploymentCache;
+  readonly #staging: Staging;
   readonly #onRecount: (uid: string) => void;
   readonly #deployments: RecentReads<FleetDeployment | null>;
 
   /** @param onRecount Called for a deployment whose counts have changed */
-  constructor(context: OperatorContext, cache: DeploymentCache, onRecount: (uid: string) => void) {
+  constructor(context: OperatorContext, cache: DeploymentCache, staging: Staging, onRecount: (uid: string) => void) {
     const { clock, store } = this.#context = context;
     this.#cache = cache;
+    this.#staging = staging;
     this.#onRecount = onRecount;
     this.#deployments = new RecentReads((name) => store.get("FleetDeployment", name), DEPLOYMENT_REREAD_MS, clock);
   }
@@ -70,14 +80,24 @@ export class DesiredStateReconciler {
     if (subject === undefined) return null;
     const { fleet, time } = this.#context;
     const device = fleet.device(id)?.device;
+    const turns = new Map<string, Turn>();
+    const reliance = new Map<KnownDeployment, Assignment["reliesOn"]>();
+    const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
+      if (!device) return {};
+      const { assignment, turn } = this.#staging.assign(deployment, device);
+      turns.set(deployment.uid, turn);
+      if (assignment.reliesOn !== undefined) reliance.set(deployment, assignment.reliesOn);
+      return assignment;
+    });
+    for (const uid of this.#cache.putTurns(id, turns)) this.#onRecount(uid);
     const [hold] = device ? activeHolds(device, time.nowMs()) : [];
     if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
-    const plan = planEntries(subject, this.#cache, this.#cache.held(id));
     this.#warn(id, plan);
     const hasChanged = plan.puts.length + plan.deletes.length > 0;
     try {
+      if (!await this.#rolloutsMatchBucket(reliance)) throw LOST_RACE;
       const isStored = !hasChanged || await this.#writeEntries(id, subject, plan);
-      if (isStored) await this.#writeGeneration(id, hasChanged);
+      if (isStored) await this.#writeGeneration(id, hasChanged, plan);
       if (subject === null) await this.#deleteReports(id);
       return null;
     } catch (error) {
@@ -107,19 +127,18 @@ export class DesiredStateReconciler {
 
   /** @returns false in observe mode, which stores no entries for a generation to count */
   async #writeEntries(id: string, subject: PlacementSubject | null, plan: DesiredPlan): Promise<boolean> {
-    const { bucket, fleet } = this.#context;
+    const { bucket, fleet, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
     if (!await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
-    for (const { deployment: { uid, name }, revision } of plan.puts) {
-      const deployment = this.#cache.named(name);
-      if (deployment?.uid !== uid) throw LOST_RACE;
-      const { entryBytes, entryDigest: digest, generation } = deployment;
-      const written = await compareAndSet(desired, desiredEntryKey(id, uid), entryBytes, revision);
-      if (stored(written)) this.#cacheEntry(id, uid, { name, generation, digest, revision: written.revision });
-      else isStored = false;
+    for (const { deployment: { uid, name }, entry, revision } of plan.puts) {
+      const { bytes, content } = this.#encoded(entry);
+      const written = await compareAndSet(desired, desiredEntryKey(id, uid), bytes, revision);
+      if (stored(written)) {
+        this.#cacheEntry(id, uid, { name, content, revision: written.revision, receivedAtMs: time.nowMs() });
+      } else isStored = false;
     }
     for (const { token, revision } of plan.deletes) {
       const uncache = () => {
@@ -130,10 +149,29 @@ export class DesiredStateReconciler {
     return isStored;
   }
 
-  async #writeGeneration(id: string, hasChanged: boolean): Promise<void> {
+  /** Most devices get the same entry, which may be large. */
+  #encoded(entry: StagedEntry) {
+    const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
+    return this.#context.interner.sharedBy(key, () => ({ bytes: documentBytes(entry), content: entryContent(entry) }));
+  }
+
+  /** A lagging watch must neither start a change that is held, nor take back one whose turn has just come. */
+  async #rolloutsMatchBucket(reliance: ReadonlyMap<KnownDeployment, Assignment["reliesOn"]>): Promise<boolean> {
+    const { rollouts } = this.#staging;
+    const planned = Array.from(
+      reliance,
+      ([{ name, resource }, gate]) => ({ name, resource, gate, record: rollouts.of(resource) }),
+    );
+    for (const { gate, name, record, resource } of planned) {
+      if (!await rollouts.matchesBucket(name, gate === "closed") || record !== rollouts.of(resource)) return false;
+    }
+    return true;
+  }
+
+  async #writeGeneration(id: string, hasChanged: boolean, plan: DesiredPlan): Promise<void> {
     const { bucket, clock, time } = this.#context;
     const held = this.#cache.held(id);
-    if (held.generation === null && !this.#isFirstGenerationDue(id, held)) return;
+    if (held.generation === null && !this.#isFirstGenerationDue(id, held, plan)) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());
     if (next === null) return;
     const revision = held.generation?.revision ?? null;
@@ -143,10 +181,10 @@ export class DesiredStateReconciler {
     if (stored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 
-  #isFirstGenerationDue(id: string, held: HeldDesired): boolean {
+  #isFirstGenerationDue(id: string, held: HeldDesired, { withheld }: DesiredPlan): boolean {
     const { log } = this.#context;
-    const first = firstGeneration(held, this.#cache.reports(id), this.#cache);
-    if (first === "wait") {
+    const first = firstGeneration(held, this.#cache.reports(id), this.#cache, withheld);
+    if (first === "wait" && withheld.length === 0) {
       const fields = { device: id, reports: this.#cache.reports(id).size };
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
     }
@@ -180,13 +218,14 @@ export class DesiredStateReconciler {
 
   /** Checks the plan's deployments against the store, because the watch may lag. */
   async #deploymentsMatchStore(plan: DesiredPlan): Promise<boolean> {
-    const names = new Set(plan.puts.map(({ deployment }) => deployment.name));
+    const planned = new Map<string, FleetDeployment | null>();
     for (const { name, token } of plan.deletes) {
       const concerned = this.#cache.nameOf(token) ?? name;
-      if (concerned !== null) names.add(concerned);
+      if (concerned !== null) planned.set(concerned, this.#cache.named(concerned)?.resource ?? null);
     }
-    for (const name of names) {
-      if (!isSameSpec(this.#cache.named(name)?.resource ?? null, await this.#deployments.get(name))) return false;
+    for (const { deployment: { name, resource } } of plan.puts) planned.set(name, resource);
+    for (const [name, resource] of planned) {
+      if (!isSameSpec(resource, await this.#deployments.get(name))) return false;
     }
     return true;
   }

@@ -54,7 +54,7 @@ class World {
       },
       clock: this.clock,
     });
-    new Deployments(operator.context, this.cache);
+    new Deployments({ ...operator.context, heartbeatIntervalMs: 1_000 }, this.cache);
     return operator;
   }
 
@@ -94,6 +94,10 @@ class World {
       "FleetDeployment",
       resource === null ? { kind: "delete", name } : { kind: "put", resource },
     );
+    // A rollout begins once a reconcile has found its first target.
+    if (resource === null || this.cache.hasTurns(name)) return;
+    for (const id of [...this.fleet.deviceIds]) await this.reconcile(id);
+    await this.operator.reconcile("deployment", name);
   }
 
   /** What is in the bucket for a device, as `name generation`, and the count. */
@@ -161,7 +165,7 @@ Deno.test("a deployment that was deleted unseen is not written, and one that cam
   assertEquals(await world.desired("d1"), ["#1", "db 1"]);
   await world.seeDeployment("db");
   await world.reconcile("d1");
-  assertEquals(await world.desired("d1"), ["#1", "db 3"]);
+  assertEquals(await world.desired("d1"), ["#1", "db 1"]);
 });
 
 Deno.test("losing a write race to another operator triggers another reconcile", async () => {
@@ -252,13 +256,13 @@ Deno.test("observe mode reports what it would write, and writes nothing", async 
   const world = await World.open();
   await world.device("d1");
   await world.deployment("web");
-  await world.seeDeployment("web");
   const lines: string[] = [];
   world.observe(lines);
+  await world.seeDeployment("web");
   assertEquals(await world.reconcile("d1"), null);
   await world.reconcile("d1");
   const uid = (await world.store.get("FleetDeployment", "web"))?.metadata.uid;
-  assertEquals(lines.map((line) => JSON.parse(line)), [
+  assertEquals(lines.map((line) => JSON.parse(line)).filter(({ write }) => write !== "writeDeploymentStatus"), [
     { write: "putEntry", name: `d1.${uid}`, deployment: "web", generation: 1 },
   ]);
   assertEquals(await world.desired("d1"), []);
@@ -267,7 +271,7 @@ Deno.test("observe mode reports what it would write, and writes nothing", async 
 Deno.test("an entry or a report that another operator has purged does not conflict forever", async () => {
   const world = await World.open();
   const uid = crypto.randomUUID();
-  world.cache.putEntry("d1", uid, { name: "web", generation: 1, digest: "", revision: 7 });
+  world.cache.putEntry("d1", uid, { name: "web", receivedAtMs: 0, revision: 7 });
   world.cache.putReport("d1", uid, { phase: "ready", receivedAtMs: 0, revision: 7 });
   await world.see("d1");
   for (let conflicts = 0; conflicts < 2; conflicts++) await world.reconcile("d1");

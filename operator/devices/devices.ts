@@ -49,6 +49,8 @@ export interface DevicesContext extends OperatorContext {
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
+  /** A device's liveness or architecture has changed. */
+  readonly onPresence?: (id: string) => void;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
 }
@@ -367,11 +369,12 @@ export class Devices implements DeviceAccess {
   }
 
   #cache(device: Device): ResourceChange {
-    const { fleet, onPlacement, releases } = this.#context;
-    const holdBefore = fleet.device(device.metadata.name)?.device?.status?.localHold;
+    const { fleet, onPlacement, onPresence, releases } = this.#context;
+    const { arch, liveness, localHold: holdBefore } = fleet.device(device.metadata.name)?.device?.status ?? {};
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
+    else if (liveness !== device.status?.liveness || arch !== device.status?.arch) onPresence?.(device.metadata.name);
     // Its rollout also follows what no count shows, such as a place in line or silence after an upgrade.
     if (device.status?.desiredRelease !== undefined) releases.enqueue(device.status.desiredRelease);
     return change;

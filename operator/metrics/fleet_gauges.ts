@@ -133,9 +133,9 @@ function rollouts(noun: "release" | "deployment", resources: readonly (AgentRele
 function deployments({ deployments: { counts, deployments } }: FleetState): string[] {
   const known = [...deployments];
   const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
-  const samples = known.flatMap(({ generation, name, uid }) => {
-    const { targets, ...states } = counts.countsOf(uid, generation);
-    return targets === 0 ? [] : byState({ deployment: name }, states);
+  const samples = known.flatMap(({ identity, name, uid }) => {
+    const { targets, ready, failed, pending } = counts.countsOf(uid, identity);
+    return targets === 0 ? [] : byState({ deployment: name }, { ready, failed, pending });
   });
   return [gauge("deployment_devices", "A deployment's targets by state.", samples), ...rollouts("deployment", active)];
 }

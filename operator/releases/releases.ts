@@ -19,16 +19,17 @@ import {
 import { releaseSnapshots } from "../../fleet/releases/history.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
-import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
 import { heldCondition, holdInForce, stalledByHold, unproven, unprovenState } from "../../fleet/rollout/conditions.ts";
+import { totalOf } from "../../fleet/rollout/brake.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
+import { verdictOn } from "../../fleet/rollout/verdict.ts";
 import { waveText } from "../../fleet/rollout/waves.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
-import { type Recorder, recorder, RolloutHistory } from "../rollout/history.ts";
+import { RolloutHistory } from "../rollout/history.ts";
 import { RELEASE_REREAD_MS, Rollouts } from "../rollout/rollouts.ts";
 import { RecentReads } from "../runtime/recent_reads.ts";
 
@@ -48,7 +49,6 @@ export class Releases {
   readonly rollouts: Rollouts<AgentRelease>;
   readonly #context: OperatorContext;
   readonly #history: RolloutHistory;
-  readonly #recordChange: Recorder;
   readonly #devices: () => DeviceAccess;
   readonly #queue: Queue;
   readonly #status: StatusWriter<"AgentRelease">;
@@ -83,13 +83,13 @@ export class Releases {
       enqueueDevice: (id) => devices().enqueue(id),
     });
     this.#history = new RolloutHistory(context, {
+      kind: "AgentRelease",
       names: () => fleet.releaseNames(),
       resource: (name) => fleet.unreadableReleases.has(name) ? "unreadable" : fleet.release(name),
       hasTargets: (name) => fleet.counts.of(name).count("targets") > 0,
       snapshots: (names) =>
         releaseSnapshots(names.flatMap((name) => fleet.release(name) ?? []), fleet.counts.devices, time.nowMs()),
     });
-    this.#recordChange = recorder(context, "change");
   }
 
   enqueue(name: string): void {
@@ -141,6 +141,21 @@ export class Releases {
       rollout: rolloutSummary(rollout),
       isPlacing,
     });
+    if (!isPlacing) {
+      this.#history.onVerdict(
+        name,
+        verdictOn(rollout, {
+          succeeded: status.current,
+          // The index forgets a rollback once the device has tried something else.
+          blamed: Math.max(
+            status.rolledBack,
+            totalOf(fleet.rollouts.results(name, rollout.attempted, undefined)).failed,
+          ),
+          due: tally.count("due") + status.upgrading,
+          isUnproven: unprovenState(status.rollout) !== undefined,
+        }),
+      );
+    }
     const retryMs = await this.#status.write(release, status);
     if (!isPlacing) return retryMs;
     // Spaces out the scans even if the status stays the same.
@@ -172,22 +187,9 @@ export class Releases {
     });
   }
 
-  /** Records the changes that no client has recorded. */
-  #beforeChange(name: string, after: AgentRelease | null): void {
-    const { fleet, time } = this.#context;
-    const before = fleet.release(name) ?? null;
-    if (after !== null && isSameSpec(before, after)) return;
-    this.#history.beforeChange(name);
-    // A starting operator sees every release for the first time, but only an unhandled spec is a change.
-    if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
-    for (const record of changeRecords(before, after, time.nowMs())) {
-      this.#recordChange(...storedChange("AgentRelease", record));
-    }
-  }
-
   #onChange(name: string, { resource, problem }: Partial<StoreEntry<"AgentRelease">>): void {
     const { fleet, foreignWriteSettleMs, malformed } = this.#context;
-    if (problem === undefined) this.#beforeChange(name, resource ?? null);
+    if (problem === undefined) this.#history.beforeChange(name, fleet.release(name) ?? null, resource ?? null);
     const before = fleet.release(name);
     const wasUnreadable = fleet.unreadableReleases.has(name);
     if (resource === undefined) {

@@ -8,11 +8,20 @@
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
-import { historyFilter, rolloutHistoryKey, rolloutHistoryRecord } from "../../contracts/history.ts";
+import {
+  deploymentRolloutRecord,
+  historyFilter,
+  rolloutHistoryKey,
+  rolloutHistoryRecord,
+} from "../../contracts/history.ts";
+import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
+import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
 import { isNews, nextRollouts, type RolloutSnapshot, type Versioned } from "../../fleet/rollout/history.ts";
+import type { Verdict } from "../../fleet/rollout/verdict.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
+import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { compareAndSet, type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -67,6 +76,7 @@ export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, wha
 
 /** What a kind of resource supplies to have the history of its rollouts kept. */
 export interface HistorySource {
+  readonly kind: StagedKind;
   names(): Iterable<string>;
   /** Undefined if no resource has the name. */
   resource(name: string): Versioned | "unreadable" | undefined;
@@ -75,15 +85,29 @@ export interface HistorySource {
   snapshots(names: readonly string[]): RolloutSnapshot[];
 }
 
+/** Each kind's records, and the names of its queues. */
+const KINDS = {
+  AgentRelease: { type: "rollout", decoder: rolloutHistoryRecord, queue: "history", changes: "change" },
+  FleetDeployment: {
+    type: "deployment-rollout",
+    decoder: deploymentRolloutRecord,
+    queue: "deployment-history",
+    changes: "deployment-change",
+  },
+} as const;
+
 // Keys of the queue, beside the names of resources.
 const CHECK_ALL = "(all)";
 const TAKE_SNAPSHOTS = "(snapshots)";
 
-/** Records how far each rollout of one kind got. */
+/** Records how far each rollout of one kind got, and the changes that no client has recorded. */
 export class RolloutHistory {
   readonly #context: OperatorContext;
   readonly #source: HistorySource;
   readonly #queue: Queue;
+  readonly #recordChange: Recorder;
+  /** The last verdict on the present spec of each resource. */
+  readonly #verdicts = new Map<string, Verdict>();
   /** Resources whose counts have changed since their last snapshot. */
   readonly #stale = new Set<string>();
   /** By name, then by UID and generation, oldest first. */
@@ -92,12 +116,13 @@ export class RolloutHistory {
   constructor(context: OperatorContext, source: HistorySource) {
     this.#context = context;
     this.#source = source;
-    this.#queue = context.queue("history", (key) => {
+    this.#queue = context.queue(KINDS[source.kind].queue, (key) => {
       if (key !== TAKE_SNAPSHOTS) return key === CHECK_ALL ? this.#checkAll() : this.#reconcile(key);
       this.#takeSnapshots();
       return Promise.resolve(null);
     });
     this.#queue.add(CHECK_ALL);
+    this.#recordChange = recorder(context, KINDS[source.kind].changes);
   }
 
   onCounts(name: string): void {
@@ -106,10 +131,25 @@ export class RolloutHistory {
     this.#queue.addAfter(TAKE_SNAPSHOTS, ROLLOUT_RECORD_INTERVALS * this.#context.statusWriteIntervalMs);
   }
 
+  onVerdict(name: string, verdict: Verdict): void {
+    if (verdict === undefined || verdict === this.#verdicts.get(name)) return;
+    this.#verdicts.set(name, verdict);
+    this.#stale.add(name);
+    // Somebody may undo the next change within seconds.
+    this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
+  }
+
   /** Call it before the cache changes: any change of a spec may take devices away from any resource. */
-  beforeChange(name: string): void {
+  beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
+    if (after !== null && isSameSpec(before, after)) return;
     this.#takeSnapshots();
+    this.#verdicts.delete(name);
     this.#queue.add(name);
+    // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
+    if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
+    for (const record of changeRecords(before, after, this.#context.time.nowMs())) {
+      this.#recordChange(...storedChange(this.#source.kind, record));
+    }
   }
 
   #takeSnapshots(): void {
@@ -118,7 +158,8 @@ export class RolloutHistory {
       const { generation, name, uid } = snapshot.resource.metadata;
       const snapshots = this.#unwritten.get(name) ?? new Map<string, RolloutSnapshot>();
       const known = snapshots.get(`${uid} ${generation}`);
-      if (known === undefined || isNews(snapshot, known)) snapshots.set(`${uid} ${generation}`, snapshot);
+      const furthest = known === undefined || isNews(snapshot, known) ? snapshot : known;
+      snapshots.set(`${uid} ${generation}`, { ...furthest, verdict: this.#verdicts.get(name) ?? known?.verdict });
       this.#unwritten.set(name, snapshots);
     }
     for (const name of this.#stale) this.#queue.add(name);
@@ -147,7 +188,7 @@ export class RolloutHistory {
       snapshots: [...taken.values()],
     });
     for (const record of records) {
-      const key = rolloutHistoryKey(record);
+      const key = rolloutHistoryKey(record, KINDS[this.#source.kind].type);
       if (!await writeRecord(this.#context, key, record, stored.get(key))) return LOST_RACE_PAUSE_MS;
     }
     // More snapshots may have been taken meanwhile.
@@ -159,9 +200,10 @@ export class RolloutHistory {
 
   async #read(name?: string) {
     const { bucket, malformed } = this.#context;
-    const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter("rollout", name));
+    const { decoder, type } = KINDS[this.#source.kind];
+    const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter(type, name));
     return new Map(Array.from(entries, ([key, entry]) => {
-      const stored = storedRecord(rolloutHistoryRecord, entry);
+      const stored = storedRecord(decoder, entry);
       malformed.report(BUCKETS.taskHistory, key, stored.problem);
       return [key, stored];
     }));

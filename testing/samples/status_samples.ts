@@ -3,5 +3,5 @@
  *
  * @module
  */
-export { type DeploymentStatusFacts, nextDeploymentStatus } from "../../operator/deployments/deployments.ts";
+export { type DeploymentStatusFacts, nextDeploymentStatus } from "../../operator/deployments/deployment_status.ts";
 export { nextReleaseStatus } from "../../operator/releases/releases.ts";

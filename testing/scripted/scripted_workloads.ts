@@ -39,6 +39,13 @@ export class ScriptedWorkloads {
     return [...this.#held.entries.values()].map(({ name, generation }) => `${name} ${generation}`).sort();
   }
 
+  /** What runs, as `name image`, in order of name. */
+  get images(): string[] {
+    return [...this.#held.entries.values()].map(({ name, workload }) =>
+      `${name} ${workload.kind === "containers" ? workload.containers[0]?.image : workload.reason}`
+    ).sort();
+  }
+
   /** Follows the desired state until the signal aborts. */
   async run(signal: AbortSignal): Promise<void> {
     const bucket = await this.#bus.bucket(BUCKETS.desiredState);

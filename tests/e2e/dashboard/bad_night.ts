@@ -148,7 +148,7 @@ export class BadNight {
     for (let index = 0; index < 60; index++) {
       const [key, since] = [`${idOf(index)}.${uuid(3)}`, this.#ago(150 - index)];
       const status = { ...entry, deviceId: idOf(index), phase: "ready", containers: [], since, updatedAt: since };
-      yield [BUCKETS.desiredState, key, json(entry), 160];
+      yield [BUCKETS.desiredState, key, json({ ...entry, podmanV0: deployment(entry).spec.podmanV0 }), 160];
       yield [BUCKETS.deploymentStatus, key, json({ ...status, ...index % 20 === 1 && failure }), 150 - index];
     }
     const status = { targets: 60, ready: 57, pending: 0, failed: 3, observedGeneration: 1, lastError: failure.error };

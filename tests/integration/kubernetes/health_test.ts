@@ -3,13 +3,13 @@
  */
 import { assertEquals } from "@std/assert";
 import { parse } from "yaml";
-import { findProgram } from "../../../testing/find_program.ts";
 import type { Condition, ResourceKind } from "../../../contracts/resource.ts";
-import type { HoldReason } from "../../../contracts/rollout.ts";
+import type { HoldReason, RolloutStatus } from "../../../contracts/rollout.ts";
 import { type ConditionInput, CONDITIONS_OF_KIND, nextConditions } from "../../../fleet/conditions.ts";
 import { INITIAL_STATUSES } from "../../../fleet/stores/kubernetes/objects.ts";
-import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployments.ts";
+import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../../operator/deployments/deployment_status.ts";
 import { nextReleaseStatus, type ReleaseStatusFacts } from "../../../operator/releases/releases.ts";
+import { findProgram } from "../../../testing/find_program.ts";
 import { deployment, release } from "../../../testing/samples/operator_samples.ts";
 import { sampleOf } from "../../../testing/samples/resource_corpus.ts";
 
@@ -46,8 +46,15 @@ function held(reason: HoldReason, upgrading = 0): Sample {
   return released({ failed: 1, pending: 1, upgrading }, { rollout, due: 0 }, NO_WAIT);
 }
 
+const EXCUSING = deployment({ name: "web", waitForOffline: false }).spec;
+
+/** The facts of a deployment whose rollout is in this state. */
+function staged(changes: Partial<RolloutStatus>): Partial<DeploymentStatusFacts> {
+  return { rollout: { ...sampleOf("AgentRelease").status.rollout, hold: undefined, ...changes } };
+}
+
 function deployed(ready: number, failed: number, pending: number, facts: Partial<DeploymentStatusFacts> = {}): Sample {
-  const counts = { ready, failed, pending, targets: ready + failed + pending };
+  const counts = { ready, failed, pending, targets: ready + failed + pending, waiting: 0, due: 0 };
   const all = { ...BASE, spec: deployment({ name: "web" }).spec, placing: false, counts, ...facts };
   return { kind: "FleetDeployment", spec: all.spec, status: nextDeploymentStatus(undefined, all) };
 }
@@ -93,8 +100,14 @@ const SAMPLES: readonly (readonly [name: string, sample: Sample, verdicts: strin
   ["a brake that running upgrades may release", held("BrakeApplied", 1), WAITS],
   ["a ready deployment", deployed(2, 0, 0), PASSES],
   ["a pending deployment", deployed(1, 0, 1), WAITS],
-  ["a deployment with an excused target", deployed(1, 0, 1, { areAllPendingOffline: true }), PASSES],
-  ["a failing deployment", deployed(1, 1, 1, { areAllPendingOffline: true }), "InProgress Degraded"],
+  ["a deployment with an excused target", deployed(1, 0, 1, { spec: EXCUSING }), PASSES],
+  ["a failing deployment", deployed(1, 1, 1, { spec: EXCUSING }), "InProgress Degraded"],
+  ["a soaking deployment", deployed(2, 0, 0, staged({ soaking: 2 })), WAITS],
+  [
+    "a deployment whose canary has failed",
+    deployed(0, 1, 1, staged({ hold: { id: "1", reason: "CanaryFailed", message: "why" } })),
+    FAILS,
+  ],
   ["a forbidden mount", deployed(0, 1, 0, { spec: MOUNTS_PODMAN }), FAILS],
   ["an active run", stating("TaskRun", { type: "Complete", status: "Unknown", reason: "Releasing" }), WAITS],
   ["a failed run", stating("TaskRun", { type: "Complete", status: "False", reason: "CanaryFailed" }), FAILS],

@@ -4,6 +4,8 @@
  * @module
  */
 import { place } from "../../../contracts/placement.ts";
+import type { ScriptedWorkloads } from "../../../testing/scripted/scripted_workloads.ts";
+import { waitUntil } from "../../../testing/wait_until.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
@@ -12,6 +14,7 @@ const GROUPS = ["edge", "core"];
 
 /** Changes a world, the same for the same seed. */
 export class DeploymentChurn {
+  readonly agents: ScriptedWorkloads[] = [];
   readonly #world: InProcessFleet;
   readonly #ids: readonly string[];
   readonly #random: () => number;
@@ -30,12 +33,14 @@ export class DeploymentChurn {
     return item;
   }
 
-  /** Makes the devices, each in the group `all`, and the deployment that stays. */
+  /** Starts the devices, each in the group `all`, and makes the deployment that stays. */
   async begin(): Promise<void> {
     for (const id of this.#ids) {
       await this.#world.store.create("Device", { name: id, labels: {}, spec: { groups: ["all"] } });
+      this.#world.device(id);
+      this.agents.push(this.#world.workloads(id));
     }
-    await this.#world.deployment(DeploymentChurn.KEPT, { allowedGroups: ["all"] });
+    await this.#world.deployment(DeploymentChurn.KEPT, { allowedGroups: ["all"], soakSeconds: 0 });
   }
 
   /** Makes one change. */
@@ -51,6 +56,7 @@ export class DeploymentChurn {
         await this.#world.deployment(name, {
           allowedGroups: [this.#pick(GROUPS)],
           targetSelector: this.#random() < 0.5 ? {} : { matchLabels: { site: this.#pick(SITES) } },
+          soakSeconds: 0,
           podmanV0: { containers: [{ name: "app", image }] },
         });
         break;
@@ -62,24 +68,39 @@ export class DeploymentChurn {
     }
   }
 
-  /** What each device must be assigned now, by the one rule of placement. */
-  async wanted(): Promise<Map<string, string[]>> {
+  /** What each device must run now, by the one rule of placement. */
+  async #wanted(): Promise<Map<string, string[]>> {
     const deployments = await this.#world.store.list("FleetDeployment");
     const devices = await this.#world.store.list("Device");
     return new Map(devices.map(({ metadata, spec }) => {
       const subject = { groups: spec.groups, labels: metadata.labels ?? {} };
       const placed = deployments.filter((deployment) => place(deployment.spec, subject).placed);
-      return [metadata.name, placed.map((one) => `${one.metadata.name} ${one.metadata.generation}`).sort()];
+      return [
+        metadata.name,
+        placed.map((one) => `${one.metadata.name} ${one.spec.podmanV0.containers[0]?.image}`).sort(),
+      ];
     }));
   }
 
-  /** Waits until every device is assigned that, and every deployment counts its targets. */
+  /** What each device runs once all has settled, as `name generation`. */
+  async wanted(): Promise<Map<string, string[]>> {
+    await this.settled();
+    return new Map(this.agents.map(({ id, running }) => [id, running]));
+  }
+
+  /** Waits until every device runs that by entries that its generation counts, and every deployment counts its targets. */
   async settled(): Promise<void> {
-    const wanted = await this.wanted();
-    for (const [id, entries] of wanted) await this.#world.untilTold(id, entries, 60_000);
+    const wanted = await this.#wanted();
+    for (const agent of this.agents) {
+      const isRight = async () =>
+        agent.images.join() === wanted.get(agent.id)?.join() && await this.#world.isTold(agent.id, agent.running);
+      await waitUntil(`${agent.id} to run ${wanted.get(agent.id)}`, isRight, 60_000);
+    }
     for (const { metadata: { generation, name } } of await this.#world.store.list("FleetDeployment")) {
-      const targets = [...wanted.values()].filter((entries) => entries.includes(`${name} ${generation}`)).length;
-      await this.#world.untilDeployment(name, { targets, observedGeneration: generation }, 60_000);
+      const targets = [...wanted.values()].filter((entries) =>
+        entries.some((entry) => entry.startsWith(`${name} `))
+      ).length;
+      await this.#world.untilDeployment(name, { targets, ready: targets, observedGeneration: generation }, 60_000);
     }
   }
 }

@@ -165,8 +165,23 @@ test("one event costs as few writes in a fleet of thousands as in a small one", 
   const size = 10_000;
   for (let index = 0; index < size; index++) await makeDevice(world, `d${index}`);
   await world.deployment("web");
+  // An earlier operator has handled it, so no wave keeps it from these silent devices.
+  const version = (await world.store.get("FleetDeployment", "web"))?.metadata.resourceVersion ?? "";
+  await world.store.replaceStatus("FleetDeployment", "web", {
+    targets: 0,
+    ready: 0,
+    failed: 0,
+    pending: 0,
+    observedGeneration: 1,
+  }, version);
   await world.operator();
   await world.untilDeployment("web", { targets: size, pending: size }, 120_000);
+  await world.until(
+    "FleetDeployment",
+    "web",
+    ({ status }) => status?.waiting === undefined && status?.conditions?.[1]?.reason === "NotAllReady",
+    120_000,
+  );
   const desired = await snapshotMap(await world.bus.bucket(BUCKETS.desiredState), ">");
   assertEquals(desired.size, 2 * size);
   const before = await world.revision(BUCKETS.desiredState);

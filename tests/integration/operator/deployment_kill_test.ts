@@ -8,10 +8,11 @@ import { DesiredHistory } from "./desired_history.ts";
 const IN_BASEL = { targetSelector: { matchLabels: { site: "basel" } } };
 const NEXT_IMAGE = { podmanV0: { containers: [{ name: "app", image: "registry.example/app:2" }] } };
 
-/** Devices as the operator made them, without one that runs. */
+/** Devices as the operator made them, and their heartbeats. */
 async function makeDevices(world: InProcessFleet): Promise<void> {
   for (const [id, site] of [["d1", "basel"], ["d2", "basel"]] as const) {
     await world.store.create("Device", { name: id, labels: { site }, spec: { groups: ["edge"] } });
+    world.device(id);
   }
 }
 

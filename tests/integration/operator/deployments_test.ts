@@ -71,6 +71,7 @@ testOnNats(
       "Ready False NotAllReady",
       "Progressing False NothingLeft",
       "Degraded True DevicesFailed",
+      "Held False NotHeld",
     ]);
     await world.deployment("web", { targetSelector: { matchExpressions: [] } });
     await world.untilTold("d1", []);

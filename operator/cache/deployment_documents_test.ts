@@ -2,10 +2,16 @@ import { assert, assertEquals } from "@std/assert";
 import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/limits.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { Interner } from "../runtime/documents.ts";
-import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, readEntry, readGeneration, readReport } from "./deployment_cache.ts";
+import { DEPLOYMENT_ERROR_KEPT_MAX_CHARS, readEntry, readGeneration, readReport } from "./deployment_documents.ts";
 
 const UID = "5d0c2b0e-6c2e-4a39-8f51-0d3a4b6f7a21";
-const ENTRY = { schema: 1, deploymentId: UID, name: "web", generation: 3, podmanV0: { containers: [] } };
+const ENTRY = {
+  schema: 1,
+  deploymentId: UID,
+  name: "web",
+  generation: 3,
+  podmanV0: { containers: [{ name: "app", image: "localhost/app:1" }] },
+};
 const REPORT = {
   schema: 1,
   deviceId: "d1",
@@ -25,13 +31,17 @@ function entry(document: unknown, revision = 7): BusEntry {
   return { key: `d1.${UID}`, value: new TextEncoder().encode(text), revision, receivedAtMs: 1_000, deleted: false };
 }
 
-Deno.test("an entry is identified by its name, generation and content", () => {
+Deno.test("an entry is identified by its workload and revision", () => {
   const interner = new Interner();
   const { held, problem } = readEntry(entry(ENTRY), UID, interner);
-  assertEquals([held.name, held.generation, held.revision, problem], ["web", 3, 7, undefined]);
+  assertEquals([held.name, held.content?.generation, held.revision, problem], ["web", 3, 7, undefined]);
   const same = readEntry(entry(ENTRY, 8), UID, interner).held;
-  assertEquals([same.digest, same.revision], [held.digest, 8]);
-  assert(readEntry(entry({ ...ENTRY, podmanV0: {} }), UID, interner).held.digest !== held.digest);
+  assertEquals([same.content === held.content, same.revision], [true, 8]);
+  const identityOf = (changes: object) =>
+    readEntry(entry({ ...ENTRY, ...changes }), UID, interner).held.content?.identity;
+  assertEquals(identityOf({ generation: 4, rollBack: false, ranWell: ["abc"], revision: 1 }), held.content?.identity);
+  assert(identityOf({ revision: 2 }) !== held.content?.identity);
+  assertEquals(identityOf({ podmanV0: {} }), undefined);
 });
 
 Deno.test("an unreadable entry is cached with its problem, which is reported each time", () => {
@@ -39,7 +49,7 @@ Deno.test("an unreadable entry is cached with its problem, which is reported eac
   for (const document of ["{", { ...ENTRY, deploymentId: "another" }, { ...ENTRY, name: "A B" }]) {
     for (let time = 0; time < 2; time++) {
       const { held, problem } = readEntry(entry(document), UID, interner);
-      assertEquals([held.name, held.generation], [null, 0]);
+      assertEquals([held.name, held.content], [null, undefined]);
       assert(problem !== undefined && problem.length <= DOCUMENT_PROBLEM_MAX_CHARS);
     }
   }
@@ -59,6 +69,8 @@ Deno.test("an unreadable report counts as pending", () => {
   assertEquals(readReport(entry(REPORT), "d1", UID, interner).held, {
     revision: 7,
     receivedAtMs: 1_000,
+    reason: "ImageUnavailable",
+    spell: Date.parse(REPORT.since),
     phase: "failed",
     name: "web",
     generation: 3,

@@ -1,0 +1,37 @@
+/**
+ * A deployment in the terms of the history of rollouts.
+ *
+ * @module
+ */
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { RolloutSnapshot, Versioned } from "../rollout/history.ts";
+import { Tally } from "../rollout/tally.ts";
+import { type Contribution, deploymentOutcome } from "./deployment_counts.ts";
+import { deploymentChange } from "./rollout.ts";
+
+export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 } }: FleetDeployment): Versioned {
+  return { metadata, spec: { version: workloadVersion(podmanV0), revision, podmanV0 } };
+}
+
+/** @param contributions Of all its targets, by device id */
+export function deploymentSnapshot(
+  { resource }: { readonly resource: FleetDeployment },
+  contributions: Iterable<readonly [string, Contribution]>,
+  nowMs: number,
+): RolloutSnapshot {
+  const { identity, summary } = deploymentChange(resource);
+  const tally: RolloutSnapshot["tally"] = new Tally();
+  for (const [id, contribution] of contributions) {
+    const outcome = contribution.identity === identity ? deploymentOutcome(contribution) : undefined;
+    const count = outcome?.kind === "succeeded"
+      ? "current"
+      : outcome?.reason === "RolledBack"
+      ? "rolledBack"
+      : "failed";
+    tally.add(id, { counts: { targets: 1, [count]: Number(outcome !== undefined) }, outcome });
+  }
+  const isOwn = typeof summary === "object" && summary.identity === identity;
+  const startMs = Math.min(isOwn ? Date.parse(summary.startedAt) : nowMs, tally.succeeded.firstMs ?? nowMs);
+  return { resource: versionedDeployment(resource), tally, startMs };
+}

@@ -1,0 +1,241 @@
+/**
+ * A deployment and its devices in the terms of `fleet/rollout`.
+ *
+ * A device has a change when its entry holds that workload and revision. The entry's generation only ties the device's
+ * report to it, so pausing a deployment or editing its selector rewrites no entry.
+ *
+ * @module
+ */
+import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { Device } from "../../contracts/device_resource.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { isRefusal } from "../conditions.ts";
+import { joined } from "../display/format.ts";
+import { isCanary, type Target } from "../rollout/canaries.ts";
+import type { Entrant } from "../rollout/gate.ts";
+import type { Change } from "../rollout/rollout.ts";
+import type { IndexEntry } from "../rollout/rollout_index.ts";
+import { type Life, silentSinceMs } from "../rollout/survival_index.ts";
+import { cohortName } from "../rollout/waves.ts";
+import { entryState, type ReportedState } from "./deployment_counts.ts";
+import { attemptOf } from "./entries.ts";
+
+/** A deployment with what is remembered of its past. */
+export interface StagedDeployment {
+  readonly resource: FleetDeployment;
+  /** The generation that brought the present workload and revision. */
+  readonly workloadGeneration: number;
+  /** See `goodWorkloads`. */
+  readonly good: readonly DesiredDeployment[];
+}
+
+/** What is known about a deployment on one device. */
+export interface WorkloadView {
+  readonly device: Device;
+  readonly isOnHold: boolean;
+  /** Undefined if it has none that can be read. */
+  readonly entry: DeviceEntry | undefined;
+  readonly report: (ReportedState & { readonly revision?: number }) | undefined;
+  readonly heartbeatAtMs: number | undefined;
+  /** Identifies the device's present boot. */
+  readonly boot?: number | undefined;
+}
+
+/** @param before The deployment as it was last seen, which tells more than a status that is yet to be written */
+export function workloadGenerationOf(
+  { metadata, spec, status }: FleetDeployment,
+  before?: Pick<StagedDeployment, "resource" | "workloadGeneration">,
+): number {
+  const { generation, uid } = resourceIdentity(metadata);
+  const identity = workloadIdentity(spec);
+  if (before !== undefined && resourceIdentity(before.resource.metadata).uid === uid) {
+    if (workloadIdentity(before.resource.spec) !== identity) return generation;
+    // Operators may have missed different generations. The status makes them agree.
+    if (status?.observedGeneration !== metadata.generation) return before.workloadGeneration;
+  }
+  return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
+}
+
+/** Every device's plan asks for the change, and its digests are costly. */
+const CHANGES = new WeakMap<FleetDeployment, Change>();
+
+export function deploymentChange(deployment: FleetDeployment): Change {
+  const known = CHANGES.get(deployment);
+  if (known !== undefined) return known;
+  const { metadata, spec, status } = deployment;
+  const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
+  const [{ uid }, identity] = [resourceIdentity(metadata), workloadIdentity(spec)];
+  const change: Change = {
+    noun: "deployment",
+    title: `workload ${workloadVersion(spec.podmanV0)}`,
+    uid,
+    identity,
+    content: workloadVersion(spec.podmanV0),
+    attempts: [attemptOf(uid, identity)],
+    settings: spec,
+    summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
+  };
+  CHANGES.set(deployment, change);
+  return change;
+}
+
+/** Whether the deployment goes back to a workload that was good, or has stayed with one. */
+export function isGoodWorkload(
+  { good, resource }: StagedDeployment,
+  version = workloadVersion(resource.spec.podmanV0),
+) {
+  return good.some(({ podmanV0 }) => workloadVersion(podmanV0) === version);
+}
+
+/** The versions of the workloads that a device ran well before the present rollout, newest first. */
+export function ranWell(deployment: StagedDeployment, { entry, report }: WorkloadView): readonly string[] {
+  if (entry === undefined) return [];
+  const { generation, identity, ranWell: earlier, version } = entry;
+  const isPresent = identity === deploymentChange(deployment.resource).identity;
+  if (isPresent && generation >= deployment.workloadGeneration) return earlier;
+  const [state, others] = [entryState(generation, report), earlier.filter((one) => one !== version)];
+  if (state === "failed") return others;
+  // Ready is not enough: so is a container in the seconds before it crashes.
+  return state === "ready" && isGoodWorkload(deployment, version) ? [version, ...others] : earlier;
+}
+
+export function deploymentEntrant(deployment: StagedDeployment, view: WorkloadView): Entrant {
+  return {
+    cohort: cohortName(view.device.status?.arch),
+    hasRunBefore: ranWell(deployment, view).includes(workloadVersion(deployment.resource.spec.podmanV0)),
+  };
+}
+
+/** Whether a device has answered its entry. One that cannot read it names no generation. */
+function hasAnswered({ generation }: DeviceEntry, report: ReportedState | undefined): boolean {
+  return report?.generation === generation || entryState(generation, report) === "failed";
+}
+
+/** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
+export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
+  if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
+  const goneSinceMs = status === undefined ? 0 : Date.parse(status.livenessSince);
+  // A heartbeat that the status does not show yet means that the device is back.
+  return heartbeatAtMs === undefined
+    ? goneSinceMs <= entry.receivedAtMs
+    : heartbeatAtMs <= Math.min(goneSinceMs, entry.receivedAtMs);
+}
+
+/** The caller has checked that the deployment is placed on the device. */
+export function deploymentTarget(deployment: StagedDeployment, view: WorkloadView): Target {
+  const { device, heartbeatAtMs, isOnHold, report } = view;
+  const isOnline = device.status?.liveness === "Online";
+  const { problem, stage } = stageOf(deployment.resource, view);
+  const slot = stage === "due" ? "wants" : stage === "underWay" ? "uses" : undefined;
+  const entrant = deploymentEntrant(deployment, view);
+  return {
+    ...entrant,
+    life: lifeOf({ ...entrant, isOnHold, silentSinceMs: device.status && silentSinceMs(device.status) }, view),
+    ...problem === undefined ? {} : { problem },
+    stage,
+    slot: isOnline && !isOnHold ? slot : undefined,
+    isOnline,
+    isOnHold,
+    hasCanaryLabel: isCanary(device.metadata),
+    // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
+    process: stage === "done" && report
+      ? { id: report.spell ?? 0, boot: view.boot, sinceMs: report.receivedAtMs }
+      : undefined,
+    heartbeatAtMs,
+    deferral: undefined,
+    reportRevision: report?.revision,
+  };
+}
+
+function stageOf(resource: FleetDeployment, view: WorkloadView): { stage: Target["stage"]; problem?: string } {
+  const { device, entry, report } = view;
+  if (entry?.identity !== deploymentChange(resource).identity) {
+    return { stage: resource.spec.paused ? "waiting" : "due" };
+  }
+  const state = entryState(entry.generation, report);
+  if (state === "ready") return { stage: "done" };
+  if (state === "failed") {
+    const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
+    return { stage: "failed", problem: joined([what, report?.error ?? report?.reason], ": ") ?? what };
+  }
+  // A device that has just been told has not started. If it is heard from again and then falls silent, it may have.
+  const mayHaveStarted = hasAnswered(entry, report) || (device.status?.liveness !== "Online" && !isUntaken(view));
+  return { stage: mayHaveStarted ? "underWay" : "due" };
+}
+
+/** What the last plan of a device found about one deployment that is placed on it. */
+export interface Turn extends Entrant {
+  readonly name: string;
+  /** See {@link attemptOf}. */
+  readonly attempt: string;
+  readonly isOnline: boolean;
+  readonly isOnHold: boolean;
+  readonly silentSinceMs: number | undefined;
+  /** Whether it waits for nothing but a slot. */
+  readonly isQueued: boolean;
+}
+
+/** Failures that say more about the device, the network or the registry than about the workload. */
+const BLAMELESS: ReadonlySet<string | undefined> = new Set([
+  "ImageUnavailable",
+  "NameTaken",
+  "SecretMissing",
+  "UnknownWorkload",
+  "EntryUnreadable",
+  "TooManyContainers",
+  "PodmanDisabled",
+]);
+
+export function isToBlame({ phase, reason }: Pick<ReportedState, "phase" | "reason">): boolean {
+  return phase === "failed" && !BLAMELESS.has(reason);
+}
+
+export function deploymentIndexEntry(
+  turn: Turn,
+  { entry, report }: Pick<WorkloadView, "entry" | "report">,
+): IndexEntry {
+  const { attempt, cohort, hasRunBefore, isOnHold, isOnline, isQueued, name } = turn;
+  const hasChange = entry?.attempt === attempt;
+  const hasEnded = hasChange && entryState(entry.generation, report) !== "pending";
+  const hasStarted = hasChange && hasAnswered(entry, report);
+  const waits = !isOnline ? "offline" : isQueued ? "queued" : "ready";
+  return {
+    rollout: name,
+    cohort,
+    line: isOnHold || hasEnded ? undefined : !hasStarted ? waits : isOnline ? "underWay" : undefined,
+    life: lifeOf(turn, { entry, report }),
+    taken: hasStarted && !hasRunBefore ? attempt : undefined,
+    ended: hasEnded && report
+      ? { identity: attempt, isToBlame: isToBlame(report), atMs: report.receivedAtMs }
+      : undefined,
+  };
+}
+
+/** How a container fails that has started. */
+const CRASHES: ReadonlySet<string | undefined> = new Set([
+  "ContainerRestarts",
+  "ContainerUnhealthy",
+  "ContainerFailed",
+]);
+
+function lifeOf(
+  { cohort, isOnHold, silentSinceMs }: Pick<Turn, "cohort" | "isOnHold" | "silentSinceMs">,
+  { entry, report }: Pick<WorkloadView, "entry" | "report">,
+): Life | undefined {
+  if (isOnHold) return undefined;
+  if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
+  const state = entryState(entry.generation, report);
+  if (report === undefined || (state !== "ready" && !(state === "failed" && CRASHES.has(report.reason)))) {
+    return undefined;
+  }
+  // An entry that is younger than its report was only written again, as after a restore.
+  const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);
+  return {
+    cohort,
+    content: entry.version,
+    tookAtMs,
+    silentSinceMs,
+    restartingSinceMs: state === "ready" ? undefined : tookAtMs,
+  };
+}

@@ -1,0 +1,135 @@
+/**
+ * Which workload a device gets while a change is rolled out, and which workloads count as good.
+ *
+ * A device moves only forward: to the present workload when its turn comes, and until then to the last good one if it
+ * has an older one or none. It keeps a change that another has overtaken, because the last good workload may not read
+ * the data that this one has written.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/defined.ts";
+import {
+  GOOD_WORKLOADS_MAX,
+  RAN_WELL_MAX,
+  type StagedEntry,
+  workloadIdentity,
+  workloadVersion,
+} from "../../contracts/deployment_rollout.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { Gate } from "../rollout/gate.ts";
+import type { Verdict } from "../rollout/verdict.ts";
+import { presentEntry } from "./entries.ts";
+import {
+  deploymentChange,
+  isGoodWorkload,
+  isUntaken,
+  ranWell,
+  type StagedDeployment,
+  type WorkloadView,
+} from "./rollout.ts";
+
+/** What becomes of a device's entry. Without `put` or `withdraw` it stays as it is, or stays absent. */
+export interface Assignment {
+  readonly put?: StagedEntry;
+  readonly withdraw?: true;
+  /** What the rollout's record must still say for this to be right. */
+  readonly reliesOn?: "open" | "closed";
+}
+
+export interface AssignmentFacts extends WorkloadView {
+  readonly gate: Gate;
+  /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
+  readonly isUncounted: boolean;
+}
+
+/** The workload of the devices that wait. There is none if the deployment has gone back to it, or is still at it. */
+function interimOf(deployment: StagedDeployment): DesiredDeployment | undefined {
+  return isGoodWorkload(deployment) ? undefined : deployment.good[0];
+}
+
+/** Decides for a device on which the deployment is placed, and which is not on hold. */
+export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFacts): Assignment {
+  const { resource, resource: { spec: { paused = false, rollBack } }, workloadGeneration } = deployment;
+  const { device, entry, gate, report } = facts;
+  const hasChange = entry?.identity === deploymentChange(resource).identity;
+  const isOpen = gate === "open" && !paused;
+  const isClosed = paused || (gate !== "open" && gate !== "undecided");
+  const interim = interimOf(deployment);
+  const given = (document: DesiredDeployment): StagedEntry => {
+    const past = ranWell(deployment, facts).slice(0, RAN_WELL_MAX);
+    // After a restore a generation can come twice, and the report on one would pass for that on the other.
+    const generation = document.generation + Number(document.generation === entry?.generation);
+    return defined({ ...document, generation, ranWell: past.length > 0 ? past : undefined });
+  };
+
+  if (entry === undefined && report?.generation !== undefined) {
+    const running = reportedWorkload(deployment, report.generation);
+    const isPresent = running !== undefined && workloadIdentity(running) === deploymentChange(resource).identity;
+    if (isPresent) return { put: running };
+    if (!isOpen && facts.isUncounted) {
+      // An offline device may have moved on since the report that a backup brought back.
+      return running !== undefined && device.status?.liveness === "Online" ? { put: running } : {};
+    }
+  }
+  if (isOpen && !hasChange && (device.status?.liveness === "Online" || canTakeBack(deployment, facts))) {
+    return { put: given(presentEntry(resource, workloadGeneration)), reliesOn: "open" };
+  }
+  // A device that has lost its place must not start when it comes back.
+  if (isClosed && isUntaken(facts) && !isGoodWorkload(deployment, entry?.version)) {
+    if (interim !== undefined && entry?.ranWell[0] === workloadVersion(interim.podmanV0)) {
+      return { put: given(interim), reliesOn: "closed" };
+    }
+  }
+  if (isClosed && isUntaken(facts) && report === undefined && entry?.ranWell.length === 0) {
+    if (interim === undefined) return { withdraw: true, reliesOn: "closed" };
+    if (entry.version !== workloadVersion(interim.podmanV0)) return { put: given(interim), reliesOn: "closed" };
+  }
+  if (hasChange) {
+    const { document, generation, ranWell: past } = entry;
+    const wanted = presentEntry(resource, generation);
+    if (document.rollBack === rollBack && document.name === wanted.name && document.schema === wanted.schema) return {};
+    return { put: defined({ ...wanted, ranWell: past.length > 0 ? [...past] : undefined }) };
+  }
+  if (!isClosed || interim === undefined) return {};
+  const isBehind = entry === undefined ||
+    (!paused && entry.generation < interim.generation && entry.version !== workloadVersion(interim.podmanV0));
+  return isBehind ? { put: given(interim), reliesOn: "closed" } : {};
+}
+
+/** Whether an offline device can be given the change: only if a hold could still return it to what it runs. */
+function canTakeBack(deployment: StagedDeployment, facts: AssignmentFacts): boolean {
+  const interim = interimOf(deployment);
+  if (isGoodWorkload(deployment)) return true;
+  if (facts.report === undefined) return facts.entry === undefined || isUntaken(facts);
+  return interim !== undefined && ranWell(deployment, facts)[0] === workloadVersion(interim.podmanV0);
+}
+
+/** The entry that a device has lost, if the generation in its report still says which that was. */
+function reportedWorkload(deployment: StagedDeployment, generation: number): DesiredDeployment | undefined {
+  const { good, resource, workloadGeneration } = deployment;
+  const isPresent = generation >= workloadGeneration && generation <= resourceIdentity(resource.metadata).generation;
+  return isPresent ? presentEntry(resource, generation) : good.find((entry) => entry.generation === generation);
+}
+
+/** The good workloads after a verdict on the present one. The same list if nothing changes. */
+export function nextGoodWorkloads(deployment: StagedDeployment, verdict: Verdict): readonly DesiredDeployment[] {
+  const { good, resource, workloadGeneration } = deployment;
+  const others = good.filter(({ podmanV0 }) => workloadVersion(podmanV0) !== workloadVersion(resource.spec.podmanV0));
+  if (verdict === "bad") return others.length === good.length ? good : others;
+  if (verdict === undefined || isLastGood(deployment)) return good;
+  return [presentEntry(resource, workloadGeneration), ...others].slice(0, GOOD_WORKLOADS_MAX);
+}
+
+/** Whether the present workload and revision has been rolled out well. */
+function isLastGood({ good: [last], resource }: StagedDeployment): boolean {
+  return last !== undefined && workloadIdentity(last) === deploymentChange(resource).identity;
+}
+
+/** The generation whose entries hold the last good workload, if no list of good workloads is stored. */
+export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
+  if (status?.rollout !== undefined || status?.observedGeneration === undefined) return status?.lastGoodGeneration;
+  // An operator without rollouts gave its last spec to every device.
+  const offset = resourceIdentity(metadata).generation - metadata.generation;
+  return status.ready > status.failed ? status.observedGeneration + offset : undefined;
+}

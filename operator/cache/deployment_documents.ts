@@ -1,0 +1,88 @@
+/**
+ * What the operator keeps of the documents in `desired-state` and `deployment-status`.
+ *
+ * @module
+ */
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, decodeError } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import type { EntryContent } from "../../contracts/deployment_rollout.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
+import { deploymentStatus, desiredEntry, desiredGeneration } from "../../contracts/fleet_deployment.ts";
+import { bounded } from "../../contracts/formats.ts";
+import { type ReportedState, reportedState } from "../../fleet/deployments/deployment_counts.ts";
+import type { EntryFacts, GenerationFacts } from "../../fleet/deployments/desired_plan.ts";
+import { readEntryContent } from "../../fleet/deployments/entries.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import { type Interner, tryDecode } from "../runtime/documents.ts";
+
+const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
+
+/** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
+export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
+
+/** An entry of a device. */
+export interface HeldEntry extends EntryFacts {
+  readonly receivedAtMs: number;
+  /** Absent if its workload cannot be read. */
+  readonly content?: EntryContent;
+}
+
+/** A device's report on a deployment. */
+export interface HeldReport extends ReportedState {
+  readonly revision: number;
+  /** The deployment's name, if the device knows it. */
+  readonly name?: string;
+}
+
+/** What to cache of a document. A malformed one yields a placeholder and its problem. */
+interface ReadDocument<T> {
+  readonly held: T;
+  readonly problem?: string;
+}
+
+/** Reads an entry. Most devices of a deployment get the same bytes, which are decoded only once. */
+export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<HeldEntry> {
+  const sha256 = sha256Hex(entry.value);
+  const decode = () => {
+    const { deploymentId, name } = decodeBytes(desiredEntry, entry.value, DESIRED_MAX_BYTES);
+    if (deploymentId !== token) throw decodeError("deploymentId", "is not the one of the key");
+    return { name, content: readEntryContent(entry.value) };
+  };
+  const shared = interner.sharedBy(`${token} ${sha256}`, () => tryDecode(decode));
+  const { name = null, content } = shared.value ?? {};
+  const held = defined({ name, content, revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+  return defined({ held, problem: shared.problem });
+}
+
+/** Reads a device's generation. */
+export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
+  const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
+  if (problem !== undefined) return { held: { revision, value: null }, problem };
+  return { held: { revision, value: { generation: value.generation, entries: value.entries } } };
+}
+
+/** Reads a device's report on a deployment. A malformed report counts as pending. */
+export function readReport(entry: BusEntry, id: string, uid: string, interner: Interner): ReadDocument<HeldReport> {
+  const { receivedAtMs, revision } = entry;
+  const { value, problem } = tryDecode(() => {
+    const status = decodeBytes(deploymentStatus, entry.value, documentMaxBytes(BUCKETS.deploymentStatus));
+    if (status.deviceId !== id) throw decodeError("deviceId", "is not the device of the key");
+    if (status.deploymentId !== uid) throw decodeError("deploymentId", "is not the one of the key");
+    return status;
+  });
+  if (problem !== undefined) return { held: { revision, receivedAtMs, phase: "pending" }, problem };
+  const { name, phase } = value;
+  const failure = phase === "failed" ? value.error ?? value.reason : undefined;
+  const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
+  const reason = failure && value.reason && interner.text(value.reason);
+  return {
+    held: defined({
+      ...reportedState(value, receivedAtMs),
+      revision,
+      name: name && interner.text(name),
+      reason,
+      error,
+    }),
+  };
+}

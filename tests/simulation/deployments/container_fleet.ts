@@ -1,0 +1,152 @@
+/**
+ * The simulated fleet with one deployment. Its devices read their desired state by the agent's own rule, and report like
+ * the oldest agents: no restart counts, and no rollback.
+ *
+ * @module
+ */
+import { assert } from "@std/assert";
+import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import type { FleetDeployment, FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
+import { conditionOf } from "../../../fleet/conditions.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
+import { SimulatedFleet } from "../releases/simulated_fleet.ts";
+
+export const WEB = "web";
+/** How long a container runs before it crashes, if its image is `crash`. The image `missing` cannot be pulled. */
+const CRASH_AFTER_MS = 20_000;
+
+export function image(name: string): Pick<FleetDeploymentSpec, "podmanV0"> {
+  return { podmanV0: { containers: [{ name: "app", image: `registry.example/app:${name}` }] } };
+}
+
+interface Host {
+  held: HeldState;
+  /** What it has run, in order; `-` for a removal. */
+  readonly ran: string[];
+  startedAtMs: number;
+  reported?: { readonly key: string; readonly state: string; readonly document: unknown };
+}
+
+export class ContainerFleet extends SimulatedFleet {
+  readonly #hosts = new Map<string, Host>();
+
+  /** Creates the deployment, or changes these fields of it. */
+  async deploy(changes: Partial<FleetDeploymentSpec>): Promise<void> {
+    const stored = await this.store.get("FleetDeployment", WEB);
+    const written = stored === null
+      ? await this.store.create("FleetDeployment", {
+        name: WEB,
+        labels: {},
+        spec: deployment({ name: WEB, ...changes }).spec,
+      })
+      : await this.store.changeSpec("FleetDeployment", WEB, changes, stored.metadata.resourceVersion);
+    if (!written.ok) await this.deploy(changes);
+  }
+
+  async deployment(): Promise<FleetDeployment> {
+    const stored = await this.store.get("FleetDeployment", WEB);
+    assert(stored !== null);
+    return stored;
+  }
+
+  /** Runs until the deployment's present spec has this condition, such as `Ready AllReady`. */
+  async untilCondition(wanted: string): Promise<void> {
+    const [type = "", reason] = wanted.split(" ");
+    for (let second = 0;; second++) {
+      await this.run(1);
+      const stored = await this.deployment();
+      const found = conditionOf(stored, type);
+      if (found?.reason === reason && found?.observedGeneration === stored.metadata.generation) return;
+      assert(second < 120, `no ${wanted}: ${JSON.stringify(stored.status)}`);
+    }
+  }
+
+  /** How many devices have each past, such as `{ "a": 2, "a b": 10 }`. */
+  get pasts(): Record<string, number> {
+    const pasts = Map.groupBy(this.devices, ({ id }) => this.pastOf(id));
+    return Object.fromEntries(pasts.entries().map(([past, devices]) => [past, devices.length]));
+  }
+
+  pastOf(id: string): string {
+    return this.#hosts.get(id)?.ran.join(" ") ?? "";
+  }
+
+  /** Deletes every key of these buckets. Devices publish their reports again. */
+  async lose(...buckets: BucketName[]): Promise<void> {
+    for (const name of buckets) {
+      const bucket = this.bucket(name);
+      for (const [key, { revision }] of await snapshotMap(bucket, ">")) await bucket.delete(key, revision);
+    }
+  }
+
+  bucket(name: BucketName): MemoryBucket {
+    return new MemoryBucket(this.#bus, name);
+  }
+
+  readonly #bus = this.broker.connect();
+
+  override async run(seconds: number): Promise<void> {
+    for (let second = 0; second < seconds; second++) {
+      const entries = await snapshotMap(this.bucket(BUCKETS.desiredState), ">");
+      const byDevice = Map.groupBy(entries.values(), ({ key }) => key.split(".")[0]);
+      for (const { id, isOnline } of this.devices) {
+        if (isOnline) this.#tick(id, readSnapshot(id, byDevice.get(id) ?? []));
+      }
+      await super.run(1);
+    }
+  }
+
+  #tick(id: string, snapshot: ReturnType<typeof readSnapshot>): void {
+    const nowMs = this.clock.nowMs();
+    const host = this.#hosts.get(id) ?? { held: NOTHING_HELD, ran: [], startedAtMs: 0 };
+    this.#hosts.set(id, host);
+    host.held = applySnapshot(host.held, snapshot).held;
+    const entry = [...host.held.entries.values()].at(-1);
+    const workload = entry?.workload.kind === "containers" ? entry.workload : undefined;
+    const tag = workload?.containers[0]?.image.split(":")[1] ?? "-";
+    if (tag !== (host.ran.at(-1) ?? "-")) {
+      host.ran.push(tag);
+      host.startedAtMs = nowMs;
+    }
+    const reports = this.broker.stream(BUCKETS.deploymentStatus);
+    const key = entry && deploymentStatusKey(id, entry.deploymentId);
+    if (host.reported !== undefined && host.reported.key !== key) {
+      reports?.write(host.reported.key, new Uint8Array(), null, true);
+      delete host.reported;
+    }
+    if (entry === undefined || key === undefined) return;
+    const hasCrashed = tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS;
+    const reason = tag === "missing" ? "ImageUnavailable" : hasCrashed ? "ContainerRestarts" : undefined;
+    const { deploymentId, generation, name } = entry;
+    const state = `${generation} ${reason}`;
+    if (host.reported?.state !== state) {
+      const at = new Date(nowMs).toISOString();
+      const result = reason === undefined ? { phase: "ready" } : { phase: "failed", reason, error: `app: ${reason}` };
+      const document = {
+        schema: 1,
+        deviceId: id,
+        deploymentId,
+        name,
+        generation,
+        ...result,
+        containers: [],
+        since: at,
+        updatedAt: at,
+      };
+      host.reported = { key, state, document };
+    } else if (reports?.newest(key)?.deleted === false) return;
+    reports?.write(key, bytesOf(host.reported.document), null, false);
+  }
+}
+
+/** Declares a test with a fleet of its own. */
+export function containerTest(title: string, body: (world: ContainerFleet) => Promise<void>): void {
+  Deno.test(title, async () => {
+    await using world = new ContainerFleet();
+    await body(world);
+  });
+}

@@ -1,0 +1,198 @@
+import { assert, assertEquals } from "@std/assert";
+import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { historyFilter } from "../../../contracts/history.ts";
+import { conditionOf } from "../../../fleet/conditions.ts";
+import { presentEntry } from "../../../fleet/deployments/entries.ts";
+import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { type ContainerFleet, containerTest as test, image, WEB } from "./container_fleet.ts";
+
+/** Starts an operator, and rolls the image `a` out to this many more devices. */
+async function start(world: ContainerFleet, devices: number) {
+  await world.addMany(devices);
+  const operator = await world.operator();
+  await world.deploy(image("a"));
+  await world.untilCondition("Ready AllReady");
+  return operator;
+}
+
+async function documents(world: ContainerFleet, bucket: BucketName, filter: string) {
+  const entries = await snapshotMap(world.bucket(bucket), filter);
+  return Array.from(entries.values(), ({ value }) => JSON.parse(new TextDecoder().decode(value)));
+}
+
+async function remove(world: ContainerFleet): Promise<void> {
+  assert((await world.store.delete("FleetDeployment", WEB)).ok);
+}
+
+test("a container that crashes after 20 s stops at ten devices, and going back skips the waves", async (world) => {
+  await start(world, 14);
+  await world.deploy({ ...image("crash"), soakSeconds: 25 });
+  await world.untilCondition("Stalled Held");
+  await world.add("joiner");
+  await world.run(4);
+  assertEquals(world.pasts, { "a": 5, "a crash": 10 });
+  const { failed, lastGoodGeneration, waiting } = (await world.deployment()).status ?? {};
+  assertEquals({ failed, lastGoodGeneration, waiting }, { failed: 10, lastGoodGeneration: 1, waiting: 5 });
+
+  await world.deploy(image("a"));
+  await world.run(4);
+  assertEquals(world.pasts, { "a": 5, "a crash a": 10 });
+  assertEquals(conditionOf(await world.deployment(), "Ready")?.status, "True");
+  const records = await documents(world, BUCKETS.taskHistory, historyFilter("deployment-rollout", WEB));
+  assertEquals(
+    records.sort((a, b) => a.generation - b.generation).slice(0, 2).map((
+      { failed, good, podmanV0 },
+    ) => [{ podmanV0 }, good, failed]),
+    [[image("a"), true, 0], [image("crash"), false, 10]],
+  );
+});
+
+test("a deployment is not ready before its soak has passed", async (world) => {
+  await world.addMany(2);
+  await world.operator();
+  await world.deploy({ ...image("a"), soakSeconds: 10 });
+  for (let second = 0; second < 10; second++) {
+    await world.run(1);
+    assert(conditionOf(await world.deployment(), "Ready")?.status !== "True");
+  }
+  assertEquals(world.pasts, { a: 2 });
+  await world.untilCondition("Ready AllReady");
+});
+
+test("a failed canary holds the change, keeps it when another overtakes it, and is first again", async (world) => {
+  await world.add("c1");
+  await start(world, 2);
+  await world.deploy(image("missing"));
+  await world.untilCondition("Held CanaryFailed");
+  await world.deploy({ ...image("b"), paused: true });
+  await world.untilCondition("Progressing Paused");
+  assertEquals(world.pasts, { "a": 2, "a missing": 1 });
+  await world.deploy({ paused: false });
+  await world.run(3);
+  assertEquals(world.pasts, { "a": 2, "a missing b": 1 });
+  await world.untilCondition("Ready AllReady");
+  assertEquals(world.pasts, { "a b": 2, "a missing b": 1 });
+});
+
+test("revocation and deletion do not wait for a held rollout, and leave no record behind", async (world) => {
+  await world.add("c1");
+  await start(world, 2);
+  await world.deploy(image("missing"));
+  await world.untilCondition("Held CanaryFailed");
+  await world.edit("d1", {}, []);
+  await world.run(2);
+  assertEquals(world.pastOf("d1"), "a -");
+  await remove(world);
+  await world.run(2);
+  assertEquals(world.pasts, { "a -": 2, "a missing -": 1 });
+  assertEquals(await documents(world, BUCKETS.releaseRollout, ">"), []);
+  const changes = await documents(world, BUCKETS.taskHistory, historyFilter("deployment-change", WEB));
+  assertEquals(changes.map(({ spec }) => spec?.podmanV0), [image("a").podmanV0, image("missing").podmanV0, undefined]);
+});
+
+test("a widened selector meets the waves, and rewrites no entry", async (world) => {
+  await world.addMany(15);
+  await world.edit("d0", { site: "lab" });
+  await world.operator();
+  await world.deploy({ ...image("crash"), targetSelector: { matchLabels: { site: "lab" } } });
+  await world.untilCondition("Ready AllReady");
+  await world.deploy({ targetSelector: {}, soakSeconds: 25 });
+  await world.untilCondition("Stalled Held");
+  assertEquals(world.pasts, { "crash": 10, "": 5 });
+  assertEquals((await documents(world, BUCKETS.desiredState, "d0.*")).find(({ name }) => name)?.generation, 1);
+});
+
+test("offline devices give up their places, and do not take a held change when they return", async (world) => {
+  await start(world, 14);
+  const away = world.devices.slice(0, 8);
+  for (const device of away) device.isOnline = false;
+  await world.run(10);
+  await world.deploy({ ...image("crash"), soakSeconds: 25 });
+  await world.untilCondition("Stalled Held");
+  for (const device of away) device.isOnline = true;
+  await world.run(4);
+  assertEquals(world.pasts, { "a": 8, "a crash": 6 });
+});
+
+test("maxInFlight lets one device change at a time", async (world) => {
+  await start(world, 3);
+  await world.deploy({ ...image("b"), maxInFlight: 1 });
+  for (let changed = 0; changed < 3;) {
+    await world.run(1);
+    const now = world.pasts["a b"] ?? 0;
+    assert(now <= changed + 1 && world.clock.monotonicMs() < 60_000, JSON.stringify(world.pasts));
+    changed = now;
+  }
+});
+
+const { deploymentStatus, desiredState, releaseRollout } = BUCKETS;
+for (
+  const lost of [[], [releaseRollout], [desiredState], [deploymentStatus], [
+    releaseRollout,
+    desiredState,
+    deploymentStatus,
+  ]]
+) {
+  test(`no container changes when two operators take over a rollout and find lost: ${lost.join(", ") || "nothing"}`, async (world) => {
+    await world.add("c1");
+    const { stop } = await start(world, 2);
+    await world.deploy({ ...image("b"), soakSeconds: 600 });
+    await world.run(4);
+    await stop();
+    await world.lose(...lost);
+    await world.operator();
+    await world.operator({ lagMs: () => 700 });
+    await world.run(6);
+    await world.add("joiner");
+    await world.run(4);
+    // With the entries and the good workloads both gone, only the devices know the last good one.
+    assertEquals(world.pasts, lost.length === 3 ? { "a": 2, "a b": 1, "": 1 } : { "a": 3, "a b": 1 });
+    await world.deploy({ soakSeconds: 1 });
+    await world.untilCondition("Ready AllReady");
+  });
+}
+
+test("a deployment that is applied again with a new UID keeps the containers of devices that wait", async (world) => {
+  await world.add("c1");
+  const { stop } = await start(world, 2);
+  await stop();
+  await remove(world);
+  await world.deploy(image("missing"));
+  await world.operator();
+  await world.untilCondition("Held CanaryFailed");
+  assertEquals(world.pasts, { "a": 2, "a missing": 1 });
+});
+
+for (const isChanged of [false, true]) {
+  test(`what an operator without rollouts has deployed is the last good workload${isChanged ? ", even if the spec has moved on" : ""}`, async (world) => {
+    await world.add("c1");
+    await world.addMany(2);
+    await world.deploy(image("a"));
+    const stored = await world.deployment();
+    const { resourceVersion, uid } = stored.metadata;
+    for (const { id } of world.devices) {
+      await world.bucket(desiredState).put(`${id}.${uid}`, bytesOf(presentEntry(stored, 1)));
+      const updatedAt = new Date(world.clock.nowMs()).toISOString();
+      await world.bucket(desiredState).put(
+        `${id}._generation`,
+        bytesOf({ schema: 1, generation: 1, entries: 1, updatedAt }),
+      );
+    }
+    const status = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration: 1 };
+    await world.store.replaceStatus("FleetDeployment", WEB, status, resourceVersion);
+    await world.run(1);
+    const before = await snapshotMap(world.bucket(desiredState), ">");
+    if (isChanged) await world.deploy(image("missing"));
+    await world.operator();
+    if (!isChanged) {
+      await world.untilCondition("Ready AllReady");
+      assertEquals(await snapshotMap(world.bucket(desiredState), ">"), before);
+      await world.deploy(image("missing"));
+    }
+    await world.untilCondition("Held CanaryFailed");
+    await world.add("joiner");
+    await world.run(3);
+    assertEquals(world.pasts, { "a": 3, "a missing": 1 });
+  });
+}
