@@ -20,13 +20,13 @@ import {
   summaryLine,
   type TestResults,
 } from "./test_report.ts";
-import { isDocumented, type Shard, type TestSuite, testSuites } from "./test_suites.ts";
+import { inStartOrder, isDocumented, type Shard, type TestSuite, testSuites } from "./test_suites.ts";
 
 const USAGE = `usage: ./dev test [--quick | --outside | SUITE...] [--jobs=N] [--list] [-- ARGUMENTS OF deno test]
 
   --quick     only the suites of ./dev ok
   --outside   only the other ones
-  --jobs=N    run N files at a time, not as many as keep the processors busy; with 1, show each test as it runs
+  --jobs=N    run N processes at a time, not as many as keep the processors busy; with 1, show each test as it runs
   --list      name the suites and run none
 `;
 
@@ -39,8 +39,13 @@ const JOBS_MAX = 12;
 const IDLE_SHARE_MIN = 0.15;
 /** How long idleness is measured before each such start: long enough for the last shard to have begun its work. */
 const IDLE_SAMPLE_MS = 700;
-/** The order in which the suites start, so that no long shard runs alone at the end. */
-const LONGEST_FIRST = ["lab", "e2e", "compatibility", "unit", "simulation", "integration", "doc", "conformance"];
+/** The shards fill every processor already, so the spare threads of nats-server and other Go programs only cost time. */
+const GO_SETTINGS = { GOMAXPROCS: "1", GOGC: "400" };
+/**
+ * The programs read the system's CA store for every TLS connection. The tests of these folders make many, and bring
+ * their own CAs, so they get an empty store. Others install packages, and need the real one.
+ */
+const OWN_AUTHORITIES_REGEXP = /^tests\/(?:conformance|integration|e2e\/(?:dashboard|demo|upgrade))\b/;
 
 interface Selection {
   readonly suites: readonly TestSuite[];
@@ -109,6 +114,12 @@ async function runAll(shards: readonly Shard[], jobs: number | undefined, run: (
   await Promise.all(running);
 }
 
+/** The variables that replace the system's CA store with an empty one. */
+async function emptyAuthorities(parent: string): Promise<Record<string, string>> {
+  const folder = await Deno.makeTempDir({ dir: parent });
+  return { SSL_CERT_DIR: folder, SSL_CERT_FILE: await Deno.makeTempFile({ dir: folder }) };
+}
+
 async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: string): Promise<TestResults> {
   const logPath = await Deno.makeTempFile({ dir: reportDir });
   const reportPath = `${logPath}.xml`;
@@ -124,6 +135,7 @@ async function runShard(shard: Shard, { denoArgs, jobs }: Selection, reportDir: 
   const child = new Deno.Command("sh", {
     args: ["-c", script, logPath, ...test, ...denoArgs, "--config=deno.json", ...shard.flags, ...files],
     cwd: REPOSITORY_ROOT,
+    env: { ...GO_SETTINGS, ...OWN_AUTHORITIES_REGEXP.test(shard.folder) ? await emptyAuthorities(reportDir) : {} },
     stdin: "null",
   }).spawn();
   let timedOut = false;
@@ -162,8 +174,7 @@ async function main(args: readonly string[]): Promise<number> {
   if (typeof selection === "string") return write(`${selection}\n${USAGE}`), 64;
   if (selection.listOnly) return write(selection.suites.map((suite) => suite.name).join("\n")), 0;
 
-  const rank = ({ name }: TestSuite) => LONGEST_FIRST.indexOf(name);
-  const shards = selection.suites.toSorted((a, b) => rank(a) - rank(b)).flatMap((suite) => suite.shards);
+  const shards = inStartOrder(selection.suites);
   const folders = Map.groupBy(shards, (shard) => shard.folder);
   const ended = new Map<Shard, TestResults>();
   const sum = (some: readonly Shard[]) =>

@@ -4,18 +4,18 @@
  * @module
  */
 
-import { dirname } from "node:path";
+import { basename, dirname } from "node:path";
 
 /** One `deno test` process. Shards run side by side, and some tests change their process's environment or umask. */
 export interface Shard {
-  /** What it runs: a file, a folder or a suite. */
+  /** What it runs: some files, a folder or a suite. */
   readonly name: string;
   /** The shards of one folder share a line of progress. */
   readonly folder: string;
   /** Flags of `deno test` after the common ones. */
   readonly flags: readonly string[];
   readonly files: readonly string[];
-  /** Whether the files run as one module. Deno otherwise loads their imports anew for each, which outlasts a unit test. */
+  /** Whether the files run as one module. Deno otherwise loads their imports anew for each, which outlasts many tests. */
   readonly asOneModule: boolean;
 }
 
@@ -35,6 +35,39 @@ const SLOW_SUITES: Readonly<Record<string, readonly string[]>> = {
   compatibility: ["compatibility"],
   lab: ["lab", "vm"],
 };
+
+/**
+ * Files and folders with tests that take half a minute or more, longest first. Each file has a process of its own, and
+ * they start first. A file that keeps an API server between its tests belongs here, or the next file would see leaks.
+ */
+const LONG_TESTS: readonly string[] = [
+  "tests/e2e/package/package_test.ts",
+  "tests/e2e/demo/secured_test.ts",
+  "tests/integration/podman/agent_podman_test.ts",
+  "tests/integration/kubernetes/client_test.ts",
+  "tests/e2e/demo/demo_test.ts",
+  "tests/e2e/build/least_permissions_test.ts",
+  "tests/integration/kubernetes/side_by_side_test.ts",
+  "tests/e2e/dashboard/buttons_test.ts",
+  "tests/integration/kubernetes/",
+  "tests/integration/cluster/cluster_test.ts",
+  "tests/e2e/demo/endings_test.ts",
+  "tests/e2e/install/killed_test.ts",
+  "tests/e2e/build/compiled_programs_test.ts",
+  "tests/e2e/upgrade/outage_test.ts",
+  "tests/e2e/upgrade/kill_test.ts",
+  "tests/e2e/upgrade/repair_test.ts",
+  "tests/compatibility/operator_test.ts",
+  "tests/compatibility/devices_test.ts",
+  "tests/conformance/resource_store_kubernetes_test.ts",
+  "tests/conformance/bus_nats_test.ts",
+];
+
+/** How many other files of a folder share a process at most. More would leave one shard running alone at the end. */
+const FILES_PER_SHARD = 6;
+
+/** The order in which the suites start after the long files. Those that never wait fill the processors at the end. */
+const START_ORDER = ["lab", "e2e", "compatibility", "integration", "conformance", "unit", "simulation", "doc"];
 
 const PUBLIC_REGEXP = /^(?:mod\.ts|contracts\/|lib\/)/;
 
@@ -60,6 +93,14 @@ export function testSuites(paths: readonly string[], withExamples: readonly stri
   return suites.filter((suite) => suite.shards.length > 0);
 }
 
+/** The shards of these suites, so ordered that no long one runs alone at the end. */
+export function inStartOrder(suites: readonly TestSuite[]): Shard[] {
+  const shards = suites.toSorted((a, b) => START_ORDER.indexOf(a.name) - START_ORDER.indexOf(b.name))
+    .flatMap((suite) => suite.shards);
+  const long = LONG_TESTS.flatMap((path) => shards.filter(({ name }) => name.startsWith(path)));
+  return [...new Set([...long, ...shards])];
+}
+
 /** A process for each top folder. */
 function unitShards(files: readonly string[] = []): Shard[] {
   return [...Map.groupBy(files, (file) => file.replace(/\/.*/, ""))].flatMap(([top, inTop]) =>
@@ -71,16 +112,22 @@ function unitShards(files: readonly string[] = []): Shard[] {
   );
 }
 
-/** A process for each file, so that no folder runs alone at the end. The lab boots one device at a time. */
+/** A process for each long file, and for every few others of a folder. The lab boots one device at a time. */
 function slowShards(suite: string, files: readonly string[] = []): Shard[] {
   if (suite === "lab") return shard(suite, ["--no-check"], files);
-  return files.map((file) => ({
-    name: file,
-    folder: dirname(file),
-    flags: ["--no-check"],
-    files: [file],
-    asOneModule: false,
-  }));
+  return [...Map.groupBy(files, (file) => dirname(file))].flatMap(([folder, inFolder]) => {
+    const alone = inFolder.filter((file) => LONG_TESTS.some((path) => file.startsWith(path)));
+    const others = inFolder.filter((file) => !alone.includes(file));
+    const count = Math.ceil(others.length / FILES_PER_SHARD);
+    const groups = Map.groupBy(others, (_, index) => index % count).values();
+    return [...alone.map((file) => [file]), ...groups].map((group) => ({
+      name: group.length === 1 ? group.join() : `${folder}/{${group.map((file) => basename(file)).join()}}`,
+      folder,
+      flags: ["--no-check"],
+      files: group,
+      asOneModule: group.length > 1,
+    }));
+  });
 }
 
 function shard(name: string, flags: readonly string[], files: readonly string[] = []): Shard[] {

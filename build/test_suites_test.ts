@@ -1,6 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { mayStartShard, selectSuites } from "./run_tests.ts";
-import { testSuites } from "./test_suites.ts";
+import { inStartOrder, testSuites } from "./test_suites.ts";
 
 const TREE = [
   "mod.ts",
@@ -32,6 +32,19 @@ Deno.test("testSuites() sorts every test into one suite, and finds the documente
       ["tests/simulation/tasks", "--no-check", false],
     ],
   );
+});
+
+Deno.test("testSuites() lets the short files of a folder share processes, and the long ones start first", () => {
+  const short = [..."abcdefg"].map((name) => `tests/integration/podman/${name}_test.ts`);
+  const long = "tests/integration/podman/agent_podman_test.ts";
+  const suites = testSuites(["lib/log_test.ts", ...short, long, "tests/e2e/demo/a_test.ts"], []);
+  assertEquals(inStartOrder(suites).map(({ asOneModule, files, name }) => [name, files.length, asOneModule]), [
+    [long, 1, false],
+    ["tests/e2e/demo/a_test.ts", 1, false],
+    ["tests/integration/podman/{a_test.ts,c_test.ts,e_test.ts,g_test.ts}", 4, true],
+    ["tests/integration/podman/{b_test.ts,d_test.ts,f_test.ts}", 3, true],
+    ["unit tests of lib", 1, true],
+  ]);
 });
 
 Deno.test("testSuites() leaves out suites without tests", () => {

@@ -57,7 +57,7 @@ class Daemon {
       args: Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
       clearEnv: true,
       // Trades memory for CPU time, which tests are short of.
-      env: { GOGC: "300", ETCD_UNSUPPORTED_ARCH: "arm64" },
+      env: { GOGC: "400", GOMAXPROCS: "1", ETCD_UNSUPPORTED_ARCH: "arm64" },
       stdin: "null",
       stdout: "null",
       stderr: "piped",
