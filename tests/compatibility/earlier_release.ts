@@ -78,8 +78,11 @@ function folderOf(commit: string): string {
  */
 export async function buildRelease(commit: string): Promise<EarlierRelease> {
   const folder = folderOf(commit);
+  // Of the processes that want a release at the same time, one builds it and the others wait.
+  await Deno.mkdir(dirname(folder), { recursive: true });
+  using lock = await Deno.open(`${folder}.lock`, { create: true, write: true });
+  await lock.lock(true);
   if (!await isFolder(folder)) {
-    await Deno.mkdir(dirname(folder), { recursive: true });
     const temp = await Deno.makeTempDir({ dir: dirname(folder), prefix: `${basename(folder)}-` });
     try {
       const source = join(temp, "source");
@@ -89,10 +92,7 @@ export async function buildRelease(commit: string): Promise<EarlierRelease> {
       const main = join(source, "build", "main.ts");
       const options = ["--format", "script", "--deno", Deno.execPath(), "--out", join(temp, "release")];
       await runProgram(Deno.execPath(), ["run", "--quiet", "--allow-all", main, ...options], { cwd: source });
-      // Two runs at once build one each, and the first one stays.
-      await Deno.rename(temp, folder).catch(async (error) => {
-        if (!await isFolder(folder)) throw error;
-      });
+      await Deno.rename(temp, folder);
     } finally {
       await Deno.remove(temp, { recursive: true }).catch(() => {});
     }

@@ -22,7 +22,7 @@ import { startArtifactHost } from "../../../testing/servers/https/artifact_host.
 import { forwardingProxy } from "../../../testing/servers/https/forwarding_proxy.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { startChild } from "../../../testing/child_process.ts";
-import { fromSource } from "../../../testing/builds/from_source.ts";
+import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 
 /** The kinds of permission that the runtime knows, which `--allow-all` grants together. */
 const KINDS = ["read", "write", "run", "net", "env", "sys", "ffi", "import"] as const;
@@ -192,10 +192,11 @@ Deno.test("fleet-operator needs each of its permissions to read the fleet and sa
   const path = `${tls.directory}/operator.json`;
   const kubeconfig = await writeKubeconfig(tls.directory);
   await using remote = await proxiedIssuer(tls.directory);
+  const commandLine = await fromBundle("fleet-operator");
   const run = async (permissions: readonly string[], settings: object, ...command: string[]) => {
     await Deno.writeTextFile(path, JSON.stringify({ nats: { servers: [tls.url] }, ...settings }));
     await using operator = startChild({
-      command: fromSource("fleet-operator", [...command, "--config", path], permissions),
+      command: commandLine([...command, "--config", path], permissions),
       env: { SSL_CERT_FILE: tls.caFile, KUBERNETES_SERVICE_HOST: "", ...remote.env },
     });
     // Each is the end of what there is to see.

@@ -1,4 +1,4 @@
-/** The tarball as a new user gets it: installed in empty folders in each way that docs/reference/library.md shows. */
+/** The package as a new user gets it: installed in empty folders in each way that docs/reference/library.md shows. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { cpSync, existsSync } from "node:fs";
 import { join } from "node:path";
@@ -99,6 +99,21 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
     await space.run(project, DENO, "add", ...NATS_FOR_DENO);
     const bin = await installByDeno(space, project, "package");
     await useInstalled(t, space, project, bin);
+  });
+
+  await t.step("npm installs the package from a Git URL", async (t) => {
+    const project = space.folder({ "package.json": '{"type":"module"}' });
+    await space.run(project, "npm", "install", `git+file://${space.repository}`, ...NATS_FOR_NPM);
+    await useInstalled(t, space, project, join(project, "node_modules", ".bin"));
+  });
+
+  await t.step("deno installs the package from a Git URL", async (t) => {
+    const project = space.folder({ "deno.json": '{"links":["./clone"]}' });
+    await space.run(project, "git", "clone", `file://${space.repository}`, "clone");
+    await space.run(join(project, "clone"), DENO, "task", "package");
+    await space.run(project, DENO, "add", ...NATS_FOR_DENO);
+    const bin = await installByDeno(space, project, "clone");
+    await useInstalled(t, space, project, bin, []);
   });
 
   await t.step("deno installs the package from a registry", async () => {
