@@ -112,6 +112,34 @@ fires("SiteSilent", 11, "the devices of one site do", async (fleet) => {
   await fleet.until({ 'devices{liveness="stale"}': 3 });
 });
 
+fires("ReleaseDying", 0, "devices fall silent after they took a release", async (fleet) => {
+  await fleet.addDevices(3);
+  await fleet.world.release("stable", { soakSeconds: 0 });
+  const stop = await fleet.startOperator();
+  await fleet.world.untilRelease("stable", { current: 3 });
+  await stop();
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'release_held{release="stable",reason="DevicesSilent"}': 1 });
+});
+
+fires("DeploymentDying", 0, "devices fall silent after they took a deployment", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id);
+  await fleet.world.deployment("web", { soakSeconds: 0 });
+  const stop = await fleet.startOperator();
+  await fleet.world.untilDeployment("web", { ready: 3 });
+  await stop();
+  await fleet.startOperator(IMPATIENT);
+  await fleet.until({ 'deployment_held{deployment="web",reason="DevicesSilent"}': 1 });
+});
+
+fires("DeploymentHeld", 61, "a canary fails", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(1, { canary: "true" })) fleet.world.workloads(id, { outcome: () => "failed" });
+  await fleet.addIdleDevices(1);
+  await fleet.world.deployment("web");
+  await fleet.startOperator();
+  await fleet.until({ 'deployment_held{deployment="web",reason="CanaryFailed"}': 1 });
+});
+
 fires("ReleaseFailing", 2, "too few devices fail for the brake, and more are waiting", async (fleet) => {
   await fleet.addDevices(30);
   await fleet.addIdleDevices(1);
