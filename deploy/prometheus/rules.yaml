@@ -152,6 +152,8 @@ groups:
 
       - alert: HarmonyFleetDeploymentDying
         expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
+        # Devices may yet go back to the previous workload by themselves.
+        for: 5m
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:

@@ -133,7 +133,7 @@ tests:
               command: fleetctl release pause over
               runbook: docs/troubleshooting/alerts.md#releasefailing
 
-  - name: dying devices page at once, and other holds open a ticket
+  - name: dying devices page, and other holds open a ticket
     interval: 1m
     input_series:
       - { series: 'harmony_fleet_release_held{release="dead",reason="DevicesSilent"}', values: 1x5 }
@@ -154,7 +154,7 @@ tests:
               command: fleetctl release undo dead
               runbook: docs/troubleshooting/alerts.md#releasedying
       - alertname: HarmonyFleetDeploymentDying
-        eval_time: 0m
+        eval_time: 5m
         exp_alerts:
           - exp_labels: { deployment: loop, reason: DevicesRestarting, severity: page }
             exp_annotations:

@@ -100,6 +100,11 @@ export class DeploymentCounts {
     return { targets, ready, failed, pending: targets - ready - failed, waiting: targets - tally.size, due };
   }
 
+  /** How many of the failed targets run the previous workload again. */
+  rolledBackOf(uid: string, identity: string): number {
+    return this.#tallies.of(`${uid} ${identity}`).failedWith("RolledBack");
+  }
+
   /** The latest error among the targets that failed a workload and revision. */
   lastErrorOf(uid: string, identity: string): string | undefined {
     return this.#tallies.of(`${uid} ${identity}`).lastError;

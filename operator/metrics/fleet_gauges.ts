@@ -135,7 +135,9 @@ function deployments({ deployments: { counts, deployments } }: FleetState): stri
   const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
   const samples = known.flatMap(({ identity, name, uid }) => {
     const { targets, ready, failed, pending } = counts.countsOf(uid, identity);
-    return targets === 0 ? [] : byState({ deployment: name }, { ready, failed, pending });
+    const rolledBack = counts.rolledBackOf(uid, identity);
+    const states = { ready, failed: failed - rolledBack, rolled_back: rolledBack, pending };
+    return targets === 0 ? [] : byState({ deployment: name }, states);
   });
   return [gauge("deployment_devices", "A deployment's targets by state.", samples), ...rollouts("deployment", active)];
 }

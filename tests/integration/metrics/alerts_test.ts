@@ -122,7 +122,7 @@ fires("ReleaseDying", 0, "devices fall silent after they took a release", async 
   await fleet.until({ 'release_held{release="stable",reason="DevicesSilent"}': 1 });
 });
 
-fires("DeploymentDying", 0, "devices fall silent after they took a deployment", async (fleet) => {
+fires("DeploymentDying", 5, "devices fall silent after they took a deployment", async (fleet) => {
   for (const { id } of await fleet.addIdleDevices(3)) fleet.world.workloads(id);
   await fleet.world.deployment("web", { soakSeconds: 0 });
   const stop = await fleet.startOperator();
@@ -133,7 +133,9 @@ fires("DeploymentDying", 0, "devices fall silent after they took a deployment", 
 });
 
 fires("DeploymentHeld", 61, "a canary fails", async (fleet) => {
-  for (const { id } of await fleet.addIdleDevices(1, { canary: "true" })) fleet.world.workloads(id, { outcome: () => "failed" });
+  for (const { id } of await fleet.addIdleDevices(1, { canary: "true" })) {
+    fleet.world.workloads(id, { outcome: () => "failed" });
+  }
   await fleet.addIdleDevices(1);
   await fleet.world.deployment("web");
   await fleet.startOperator();
