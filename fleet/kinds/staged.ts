@@ -4,17 +4,19 @@
  * @module
  */
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
-import { workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { workloadVersion } from "../../contracts/deployment_rollout.ts";
 import type { FleetDeploymentSpec } from "../../contracts/fleet_deployment.ts";
 import type { ChangeRecord, RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import { deploymentProgress, describeDeploymentProgress, workloadText } from "../deployments/kind.ts";
+import { deploymentChange } from "../deployments/rollout.ts";
 import type { FleetAccess, History } from "../fleet_access.ts";
 import type { Description } from "../kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
-import { rolloutIdentity } from "../releases/rollout.ts";
+import { releaseChange } from "../releases/rollout.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
+import type { Change } from "../rollout/rollout.ts";
 
 /** The part of a spec that devices run, and that an undo puts back. */
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
@@ -66,14 +68,14 @@ export function contentText(content: Content): string {
   return "version" in content ? `version ${content.version}` : `workload ${workloadText(content.podmanV0)}`;
 }
 
-function identityOf({ spec }: StagedResource): string {
-  return "version" in spec ? rolloutIdentity(spec) : workloadIdentity(spec);
+export function changeOf(resource: StagedResource): Change {
+  return resource.kind === "AgentRelease" ? releaseChange(resource) : deploymentChange(resource);
 }
 
 /** The status's rollout, unless the spec starts another. */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;
-  return resource && rollout?.identity === identityOf(resource) && rollout.rule !== "Undecided" ? rollout : undefined;
+  return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided" ? rollout : undefined;
 }
 
 export function progressOf(resource: StagedResource): { progress: Progress; description: Description } {

@@ -127,7 +127,7 @@ function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string,
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   if (will.upgradeTo === undefined || course?.isStopped) return false;
   // A device that is still waiting for one version is affected too if it gets another instead.
-  return will.upgradeTo !== was?.upgradeTo || course?.wasStopped === true;
+  return will.upgradeTo !== was?.upgradeTo || course?.isRenewed === true;
 }
 
 function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
@@ -137,7 +137,7 @@ function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Co
     // A device that joins gets the last good workload meanwhile.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
     if (course === undefined) return changed.includes(name);
-    return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.wasStopped);
+    return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);
   });
   return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === null);
 }

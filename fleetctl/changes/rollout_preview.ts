@@ -3,29 +3,21 @@
  *
  * @module
  */
-import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { defined } from "../../contracts/defined.ts";
-import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import { place } from "../../contracts/placement.ts";
-import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutHold, RolloutRecord } from "../../contracts/rollout.ts";
-import { grantedGroups } from "../../fleet/devices/holds.ts";
-import { processNumber } from "../../fleet/devices/shared_id.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
-import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
-import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
-import { releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
+import { changeOf, isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
-import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import type { Target } from "../../fleet/rollout/canaries.ts";
 import { previewRollout } from "../../fleet/rollout/preview.ts";
-import { sameJson } from "../../fleet/same_json.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
 import type { DeviceChange } from "./outlook.ts";
-import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
+import { type FleetState, isEdited, keyOf } from "./plan.ts";
+import { type RolloutSources, runsAlready, targetsOf } from "./rollout_targets.ts";
 
 /** How a rollout would go on. `apply --dry-run -o json` prints it. */
 export interface RolloutStart {
@@ -48,79 +40,14 @@ export interface RolloutStart {
   readonly hold?: RolloutHold;
 }
 
-/** What a rollout's step depends on, besides the resources. */
-export interface RolloutSource {
-  readonly record: RolloutRecord | undefined;
-  /** By device id. Empty for a release. */
-  readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
-  /** Of the devices that are soaking. */
-  readonly vitals: ReadonlyMap<string, Vitals>;
-}
-
-type Vitals = Pick<Target, "heartbeatAtMs" | "process">;
-
-/** By qualified name. Only these rollouts are predicted. */
-export type RolloutSources = ReadonlyMap<string, RolloutSource>;
-
-/**
- * Reads the sources of the rollouts that a change may affect. One that is unavailable is inferred from the statuses.
- *
- * @param named Qualified names to include even if they do not change
- */
-export async function readRolloutSources(
-  fleet: FleetAccess,
-  { after, before }: { readonly before: FleetState; readonly after: FleetState },
-  named: readonly string[] = [],
-): Promise<RolloutSources> {
-  const former = new Map(before.map((resource) => [keyOf(resource), resource]));
-  const formerDevices = byName(ofKind(before, "Device"));
-  const edited = ofKind(after, "Device").filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
-  const places = ({ spec }: StagedResource, device: Device) =>
-    place(spec, { groups: grantedGroups(device), labels: device.metadata.labels ?? {} }).placed;
-  // Any release may inherit the devices of another.
-  const specs = (state: FleetState) => ofKind(state, "AgentRelease").map(({ spec }) => spec);
-  const areReleasesEdited = !sameJson(specs(before), specs(after));
-  const sources = new Map<string, RolloutSource>();
-  for (const resource of after.filter(isStaged)) {
-    const key = keyOf(resource);
-    const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
-      (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => places(resource, device));
-    if (!isAffected) continue;
-    // An imported resource is new to the store, but not to the devices.
-    const isNew = resourceIdentity(resource.metadata).uid === "";
-    sources.set(
-      key,
-      isNew ? { record: undefined, entries: new Map(), vitals: new Map() } : await readSource(fleet, resource),
-    );
-  }
-  return sources;
-}
-
-async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource): Promise<RolloutSource> {
-  const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
-  const deploymentId = resourceIdentity(metadata).uid;
-  const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
-  const soaking = [...record?.members ?? [], ...record?.cohorts?.flatMap(({ soaks }) => soaks) ?? []]
-    .filter(({ soak }) => soak !== undefined);
-  const vitals = await Promise.all(soaking.map(async ({ id }) => [id, await readVitals(fleet, id)] as const));
-  return { record, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
-}
-
-async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
-  const [info, beat] = await Promise.all([fleet.info(id), fleet.heartbeat(id)]);
-  return {
-    heartbeatAtMs: beat.kind === "value" ? beat.receivedAtMs : undefined,
-    process: info.kind === "value" ? { id: processNumber(info.value), sinceMs: info.receivedAtMs } : undefined,
-  };
-}
-
 /** A rollout before and after a change. */
 export interface Course {
   readonly start: RolloutStart;
   /** Whether the change concerns it, rather than only a release beside it. */
   readonly isShown: boolean;
-  /** Paused or held. */
-  readonly wasStopped: boolean;
+  /** Whether devices start that would not have: it was paused or held, or is retried. */
+  readonly isRenewed: boolean;
+  /** Whether a pause or a hold lets no device start. */
   readonly isStopped: boolean;
   /** Whether a device has yet to be given the change. */
   readonly isAltered: (deviceId: string) => boolean;
@@ -142,11 +69,12 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
   for (const resource of after.filter(isStaged)) {
     const { kind, metadata: { name } } = resource;
     const [source, was] = [sources.get(keyOf(resource)), former.get(keyOf(resource))];
-    if (source === undefined || resource.kind !== "AgentRelease") continue;
+    if (source === undefined) continue;
     let isShown = isEdited(was, resource) || itemized.some((item) => item.kind === kind && item.name === name);
     const targets = new Map<string, Target>();
+    const targetOf = targetsOf(resource, source, nowMs);
     for (const change of changes) {
-      const target = predictTarget(resource, change, source);
+      const target = targetOf(change);
       if (target === undefined) continue;
       targets.set(change.device.metadata.name, target);
       isShown ||= change.isEdited || (kind === "AgentRelease" && change.was?.release !== name);
@@ -155,49 +83,22 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
     courses.set(keyOf(resource), {
       start,
       isShown,
-      wasStopped: was?.spec.paused === true || was?.status?.rollout?.hold !== undefined,
+      isRenewed: was?.spec.paused === true || was?.status?.rollout?.hold !== undefined ||
+(kind === "FleetDeployment" && was?.spec.revision !== resource.spec.revision),
       isStopped: whyStopped(start) !== undefined,
-      isAltered: (id) => targets.get(id)?.stage === "due",
+      isAltered: (id) => targets.get(id)?.stage === "due" && !runsAlready(resource, source, id),
     });
   }
   return courses;
 }
 
-const UNREPORTED: DeviceStatus = { liveness: "Unknown", livenessSince: "", quarantined: false, failedIdentities: [] };
-
-/** A pause is left to {@link predictStart}, which counts the devices that it keeps waiting. */
-function predictTarget(
-  resource: StagedResource,
-  { device, will }: DeviceChange,
-  source: RolloutSource,
-): Target | undefined {
-  const { metadata: { name: id }, status = UNREPORTED } = device;
-  if (resource.kind === "FleetDeployment") {
-    if (!will.deployments.has(resource.metadata.name)) return undefined;
-    return undefined;
-  }
-  if (will.release !== resource.metadata.name) return undefined;
-  return targetOf(resource, {
-    status: {
-      ...status,
-      desiredRelease: will.release,
-      desiredReason: will.reason === "Paused" ? "Pending" : will.reason,
-    },
-    hasCanaryLabel: isCanary(device.metadata),
-    heartbeatAtMs: undefined,
-    process: undefined,
-    reportRevision: undefined,
-    ...source.vitals.get(id),
-  });
-}
-
 function predictStart(
-  resource: AgentRelease,
+  resource: StagedResource,
   targets: ReadonlyMap<string, Target>,
   stored: RolloutRecord | undefined,
   nowMs: number,
 ): RolloutStart {
-  const { gates, record } = previewRollout(releaseChange(resource), targets, nowMs, stored);
+  const { gates, record } = previewRollout(changeOf(resource), targets, nowMs, stored);
   const { paused = false } = resource.spec;
   const members = new Set(record.members.map(({ id }) => id));
   const roles = Object.groupBy(gates.keys(), (id) => {

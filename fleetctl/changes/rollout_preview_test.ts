@@ -51,7 +51,7 @@ async function heldFleet(): Promise<MemoryFleet> {
 
 const FIRST_TEN = "10 devices\n  in later waves: 2 devices\n";
 
-for (const sample of [release({ name: "r" })]) {
+for (const sample of [release({ name: "r" }), deployment({ name: "r" })]) {
   const noun = sample.kind === "AgentRelease" ? "release" : "deployment";
 
   Deno.test(`the dry run of a ${noun} names its canaries, or else its first wave`, async () => {

@@ -1,0 +1,126 @@
+/**
+ * Reads what the operator knows about a rollout, and describes each device as the operator would after a change.
+ *
+ * @module
+ */
+import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
+import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { place } from "../../contracts/placement.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
+import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
+import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { processNumber } from "../../fleet/devices/shared_id.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
+import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
+import { targetOf } from "../../fleet/releases/rollout.ts";
+import type { StagedResource } from "../../fleet/resource_store.ts";
+import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
+import { sameJson } from "../../fleet/same_json.ts";
+import type { DeviceChange } from "./outlook.ts";
+import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
+
+/** What a rollout's step depends on, besides the resources. */
+export interface RolloutSource {
+  readonly record: RolloutRecord | undefined;
+  /** By device id. This and `good` are empty for a release. */
+  readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
+  readonly good: readonly DesiredDeployment[];
+  /** Of the devices that are soaking. */
+  readonly vitals: ReadonlyMap<string, Vitals>;
+}
+
+type Vitals = Pick<Target, "heartbeatAtMs" | "process">;
+
+const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), good: [], vitals: new Map() };
+
+/** By qualified name. Only these rollouts are predicted. */
+export type RolloutSources = ReadonlyMap<string, RolloutSource>;
+
+/**
+ * Reads the sources of the rollouts that a change may affect. One that is unavailable is inferred from the statuses.
+ *
+ * @param named Qualified names to include even if they do not change
+ */
+export async function readRolloutSources(
+  fleet: FleetAccess,
+  { after, before }: { readonly before: FleetState; readonly after: FleetState },
+  named: readonly string[] = [],
+): Promise<RolloutSources> {
+  const former = new Map(before.map((resource) => [keyOf(resource), resource]));
+  const formerDevices = byName(ofKind(before, "Device"));
+  const edited = ofKind(after, "Device").filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
+  const places = ({ spec }: StagedResource, device: Device) =>
+    place(spec, { groups: grantedGroups(device), labels: device.metadata.labels ?? {} }).placed;
+  // Any release may inherit the devices of another.
+  const specs = (state: FleetState) => ofKind(state, "AgentRelease").map(({ spec }) => spec);
+  const areReleasesEdited = !sameJson(specs(before), specs(after));
+  const sources = new Map<string, RolloutSource>();
+  for (const resource of after.filter(isStaged)) {
+    const key = keyOf(resource);
+    const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
+      (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => places(resource, device));
+    if (!isAffected) continue;
+    // An imported resource is new to the store, but not to the devices.
+    const isNew = resourceIdentity(resource.metadata).uid === "";
+    sources.set(key, isNew ? NO_SOURCE : await readSource(fleet, resource));
+  }
+  return sources;
+}
+
+async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource): Promise<RolloutSource> {
+  const record = reportedValue(await fleet.rolloutRecord(kind, metadata.name));
+  const deploymentId = resourceIdentity(metadata).uid;
+  const entries = kind === "FleetDeployment" ? (await fleet.deployments({ deploymentId })).found : [];
+  const good = kind === "FleetDeployment" ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found : [];
+  const soaking = [...record?.members ?? [], ...record?.cohorts?.flatMap(({ soaks }) => soaks) ?? []]
+    .filter(({ soak }) => soak !== undefined);
+  const vitals = await Promise.all(soaking.map(async ({ id }) => [id, await readVitals(fleet, id)] as const));
+  return { record, good, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
+}
+
+async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
+  const [info, beat] = await Promise.all([fleet.info(id), fleet.heartbeat(id)]);
+  return {
+    heartbeatAtMs: beat.kind === "value" ? beat.receivedAtMs : undefined,
+    process: info.kind === "value" ? { id: processNumber(info.value), sinceMs: info.receivedAtMs } : undefined,
+  };
+}
+
+const UNREPORTED: DeviceStatus = { liveness: "Unknown", livenessSince: "", quarantined: false, failedIdentities: [] };
+
+/** Undefined for a device that would be no target. A pause is ignored, so that those it keeps waiting are `due`. */
+type Predict = (change: DeviceChange) => Target | undefined;
+
+export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs: number): Predict {
+  if (resource.kind === "FleetDeployment") return deploymentTargets(resource, source, nowMs);
+  return ({ device: { metadata, status = UNREPORTED }, will: { reason, release } }) => {
+    if (release !== resource.metadata.name) return undefined;
+    return targetOf(resource, {
+      status: { ...status, desiredRelease: release, desiredReason: reason === "Paused" ? "Pending" : reason },
+      hasCanaryLabel: isCanary(metadata),
+      heartbeatAtMs: undefined,
+      process: undefined,
+      reportRevision: undefined,
+      ...source.vitals.get(metadata.name),
+    });
+  };
+}
+
+function deploymentTargets(deployment: FleetDeployment, { entries, good, vitals }: RolloutSource, nowMs: number): Predict {
+  const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
+  const staged = { resource, good, workloadGeneration: workloadGenerationOf(resource) };
+  return ({ device, device: { metadata: { name: id } }, will }) => {
+    if (!will.deployments.has(resource.metadata.name)) return undefined;
+    const { entry, status } = entries.get(id) ?? {};
+    const report = status?.kind === "value" ? reportedState(status.value, status.receivedAtMs) : undefined;
+    return deploymentTarget(staged, { nowMs, device, entry, report, heartbeatAtMs: vitals.get(id)?.heartbeatAtMs });
+  };
+}
+
+/** Whether a device runs this workload without trouble, so that another revision changes none of its containers. */
+export function runsAlready({ spec }: StagedResource, { entries }: RolloutSource, deviceId: string): boolean {
+  const { entry, status } = entries.get(deviceId) ?? {};
+  return entry?.version === versionOf(spec) && status !== undefined && reportedValue(status)?.phase !== "failed";
+}
