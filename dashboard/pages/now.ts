@@ -84,15 +84,19 @@ async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content
     // Curves need the devices, but the operator's counts are already here.
     const releases = [...view.releases.values()].filter(({ status }) => status?.current !== status?.targets);
     const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
-    return [await resourceTable(visit, "AgentRelease", releases), await resourceTable(visit, "TaskRun", runs), READING];
+    const deployments = [...view.deployments.values()].filter(({ status }) => status?.pending);
+    return [
+      await resourceTable(visit, "AgentRelease", releases),
+      await resourceTable(visit, "FleetDeployment", deployments),
+      await resourceTable(visit, "TaskRun", runs),
+      READING,
+    ];
   }
-  const deployments = [...view.deployments.values()].filter(({ status }) => status?.pending);
-  if (underWay.length + deployments.length === 0) return remark("No release, run or deployment is under way.");
+  if (underWay.length === 0) return remark("No release, run or deployment is under way.");
   return [
     // A release can wait weeks for its last device, which must not flatten tonight's curves.
-    underWay.length > 0 && curveChart(underWay.slice(0, SHOWN_MAX.curves), Date.parse(at), DAY_MS / 2),
+    curveChart(underWay.slice(0, SHOWN_MAX.curves), Date.parse(at), DAY_MS / 2),
     omitted(underWay.length - SHOWN_MAX.curves),
-    deployments.length > 0 && h`<h3>Deployments</h3>${await resourceTable(visit, "FleetDeployment", deployments)}`,
   ];
 }
 

@@ -5,7 +5,6 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
-import { workloadIdentity } from "../../contracts/deployment_rollout.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { TaskHistoryRecord, TaskRun } from "../../contracts/task_run.ts";
 import {
@@ -13,7 +12,6 @@ import {
   deploymentDeviceColumns,
   targetsOfDeployment,
 } from "../../fleet/deployments/device_list.ts";
-import { deploymentState } from "../../fleet/deployments/kind.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
 import type { Column } from "../../fleet/display/blocks.ts";
 import { kebab } from "../../fleet/display/format.ts";
@@ -21,7 +19,7 @@ import { reportedValue } from "../../fleet/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
 import { rolloutOf } from "../../fleet/rollout/history.ts";
-import { releaseActivity, runActivity } from "../../fleet/status/report.ts";
+import { deploymentActivity, releaseActivity, runActivity } from "../../fleet/status/report.ts";
 import {
   isInPhase,
   leftOutOfRun,
@@ -129,38 +127,19 @@ export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Content 
 }
 
 export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<Content> {
-  const { creationTimestamp, name } = deployment.metadata;
-  const { generation, uid } = resourceIdentity(deployment.metadata);
+  const { uid } = resourceIdentity(deployment.metadata);
   const [listing] = await Promise.all([
     visit.read(`targets ${uid}`, (fleet) => fleet.deployments({ deploymentId: uid })),
     visit.tally(deployment),
   ]);
-  const tally = visit.live.view.deploymentTallies.get(uid);
-  if (listing === undefined || tally === undefined) return panel("Progress", READING);
+  if (listing === undefined || !visit.live.view.deploymentTallies.has(uid)) return panel("Progress", READING);
   const targets = targetsOfDeployment(deployment, listing.found, visit.live.view.devices);
   const inPhase = (phase: string) => targets.filter(({ state }) => phase === "targets" || state === phase);
-  const identity = workloadIdentity(deployment.spec);
-  // No document dates a change of the spec, but its first delivery does.
-  const sentMs = targets.reduce(
-    (first, { entry }) => entry?.identity === identity ? Math.min(first, entry.receivedAtMs) : first,
-    visit.nowMs,
-  );
-  const startMs = generation === 1 ? Date.parse(creationTimestamp) : sentMs;
-  const progress = tally.progress(startMs);
-  const succeeded = inPhase("ready").length;
+  const activity = deploymentActivity(visit.live.view, deployment, visit.nowMs);
+  const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
+  const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
   return [
-    outcome(visit, {
-      subject: `deployment/${name}`,
-      state: deploymentState(deployment),
-      targets: targets.length,
-      succeeded,
-      failed: inPhase("failed").length,
-      startedAt: new Date(startMs).toISOString(),
-      endedAt: succeeded === targets.length ? progress.at(-1)?.at : undefined,
-      progress,
-      reasons: tally.reasons(),
-      commonTrait: tally.commonTrait(),
-    }),
+    outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt }),
     await deviceList(visit, {
       counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
       inPhase,

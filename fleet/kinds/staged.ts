@@ -75,7 +75,9 @@ export function changeOf(resource: StagedResource): Change {
 /** The status's rollout, unless the spec starts another. */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;
-  return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided" ? rollout : undefined;
+  return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided"
+    ? rollout
+    : undefined;
 }
 
 export function progressOf(resource: StagedResource): { progress: Progress; description: Description } {

@@ -18,7 +18,8 @@ import type { CommandContext } from "../runner.ts";
 import { type FleetImpact, fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind, withGeneration } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
-import { readRolloutSources, startLines } from "./rollout_preview.ts";
+import { startLines } from "./rollout_preview.ts";
+import { readRolloutSources } from "./rollout_targets.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
 
 export interface ChangeOptions {

@@ -14,7 +14,8 @@ import { isAvailable } from "../../fleet/releases/rollout.ts";
 import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
-import { type Course, predictCourses, type RolloutSources, type RolloutStart } from "./rollout_preview.ts";
+import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
+import type { RolloutSources } from "./rollout_targets.ts";
 
 /** Every prediction names its source of groups, because the operator can be configured to use another one. */
 export const GROUPS_FROM = "Device.spec.groups";

@@ -24,7 +24,8 @@ import {
   type ReleaseImpact,
 } from "./impact.ts";
 import { type ApplyResult, byName, conflictError, type FleetState, ofKind, planApply, withGeneration } from "./plan.ts";
-import { type RolloutSources, startLines, whyStopped } from "./rollout_preview.ts";
+import { startLines, whyStopped } from "./rollout_preview.ts";
+import type { RolloutSources } from "./rollout_targets.ts";
 import {
   earlyFailure,
   previewRun,

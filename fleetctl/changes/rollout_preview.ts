@@ -84,7 +84,7 @@ export function predictCourses({ after, before, changes, itemized, nowMs, source
       start,
       isShown,
       isRenewed: was?.spec.paused === true || was?.status?.rollout?.hold !== undefined ||
-(kind === "FleetDeployment" && was?.spec.revision !== resource.spec.revision),
+        (kind === "FleetDeployment" && was?.spec.revision !== resource.spec.revision),
       isStopped: whyStopped(start) !== undefined,
       isAltered: (id) => targets.get(id)?.stage === "due" && !runsAlready(resource, source, id),
     });

@@ -10,7 +10,7 @@ import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
 import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
-import { grantedGroups } from "../../fleet/devices/holds.ts";
+import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
 import { processNumber } from "../../fleet/devices/shared_id.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
@@ -108,14 +108,19 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
   };
 }
 
-function deploymentTargets(deployment: FleetDeployment, { entries, good, vitals }: RolloutSource, nowMs: number): Predict {
+function deploymentTargets(
+  deployment: FleetDeployment,
+  { entries, good, vitals }: RolloutSource,
+  nowMs: number,
+): Predict {
   const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
   const staged = { resource, good, workloadGeneration: workloadGenerationOf(resource) };
   return ({ device, device: { metadata: { name: id } }, will }) => {
     if (!will.deployments.has(resource.metadata.name)) return undefined;
     const { entry, status } = entries.get(id) ?? {};
     const report = status?.kind === "value" ? reportedState(status.value, status.receivedAtMs) : undefined;
-    return deploymentTarget(staged, { nowMs, device, entry, report, heartbeatAtMs: vitals.get(id)?.heartbeatAtMs });
+    const { heartbeatAtMs } = vitals.get(id) ?? {};
+    return deploymentTarget(staged, { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs });
   };
 }
 

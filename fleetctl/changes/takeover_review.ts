@@ -16,10 +16,11 @@ import { indentedLines } from "../render/description.ts";
 import { note, plainPaint, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import type { ChangeOptions } from "./confirm.ts";
+import { fleetImpact } from "./impact.ts";
 import { type FleetState, ofKind } from "./plan.ts";
 import { GROUPS_CAVEAT, impactText } from "./preview.ts";
-import { fleetImpact } from "./impact.ts";
-import { readRolloutSources, startLines } from "./rollout_preview.ts";
+import { startLines } from "./rollout_preview.ts";
+import { readRolloutSources } from "./rollout_targets.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";
 

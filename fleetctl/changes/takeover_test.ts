@@ -89,12 +89,14 @@ Deno.test("an old export shows its downgrades and container changes, and prompts
   const version = async () => (await fleet.store.get("AgentRelease", "stable"))?.spec.version;
 
   const declined = await importing("--prune", false);
-  assertEquals(declined.err.split("\n").slice(1, 8), [
+  assertEquals(declined.err.split("\n").slice(1, 10), [
     "  downgrade the agent from 1.10.0 to 1.1.0 (release/stable) on 2 devices (d1, held)",
     "  remove the containers of deployment/newer on 3 devices (d1, held, offline)",
     "  replace the containers of deployment/web on 3 devices (d1, held, offline)",
     "  upgrade the agent from 1.1.0-rc.1 to 1.1.0 (release/stable) on 1 device (offline)",
     "  agentrelease/stable: no canaries, so the first wave soaks: 2 devices",
+    "  fleetdeployment/web: no canaries, so the first wave soaks: 2 devices",
+    "  fleetdeployment/web: in later waves: 1 device",
     "  on hold, and changed only when the hold ends: 1 device (held)",
     "  offline, and changed on return: 1 device (offline)",
   ]);
@@ -122,6 +124,7 @@ Deno.test("an import into an empty store is compared with what the devices repor
     "  downgrade the agent from 2.0.0 to 1.1.0 (release/stable) on 1 device (d2)",
     "  replace the containers of deployment/web on 1 device (d2)",
     "  agentrelease/stable: no canaries, so the first wave soaks: 1 device",
+    "  fleetdeployment/web: no canaries, so the first wave soaks: 2 devices",
     "",
   ]);
 });

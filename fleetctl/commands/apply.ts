@@ -18,7 +18,7 @@ import { collect, outputOption, type OutputOptions } from "../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmTasks, readFleet } from "../changes/confirm.ts";
 import { type ApplyResult, type FleetState, inWriteOrder, planApply } from "../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../changes/preview.ts";
-import { readRolloutSources } from "../changes/rollout_preview.ts";
+import { readRolloutSources } from "../changes/rollout_targets.ts";
 import { applyInput } from "../changes/write.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";

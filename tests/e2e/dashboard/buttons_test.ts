@@ -3,9 +3,11 @@ import { API_VERSION } from "../../../contracts/resource.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
+import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import { DEFAULT_BOUNDS } from "../../../operator/config.ts";
 import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
+import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
 import { browserTest, sees } from "./browser.ts";
@@ -100,6 +102,42 @@ browserTest("one's own dashboard", async (page, t) => {
     await enter("Yes");
     await sees(page, "main", "changed since your preview");
     assertEquals((await release())?.revision, 6);
+  });
+
+  const shop = { allowedGroups: ["shop"], soakSeconds: 0 };
+
+  await t.step("steers a deployment as it does a release, and undoes it", async () => {
+    let isBroken = false;
+    for (const id of ["kiosk", "shelf"]) {
+      world.device(id, { heartbeatMs: 5_000 });
+      world.workloads(id, { outcome: () => isBroken ? "failed" : "ready" });
+      await world.groups(id, ["shop"], id === "kiosk" ? { canary: "true" } : {});
+    }
+    await world.deployment("app", shop);
+    await world.untilDeployment("app", { ready: 2, lastGoodGeneration: 1 });
+    await open("/deployments/app");
+    await press("Pause", "(dry run)");
+    await press("Resume", "(dry run)");
+    isBroken = true;
+    await world.deployment("app", { ...shop, podmanV0: { containers: [{ name: "app", image: "r.example/bad:2" }] } });
+    await sees(page, ".finding", "CanaryFailed");
+    await press("Proceed", "first wave: 1 device");
+    await world.untilDeployment("app", { failed: 2 });
+    isBroken = false;
+    await press("Retry", "canaries first: 1 device (kiosk)");
+    await world.untilDeployment("app", { ready: 2 });
+    await press("Undo", "would go back to workload");
+    await sees(page, "#changes", "fleetctl deployment undo");
+  });
+
+  await t.step("undoes a release", async () => {
+    for (const [version, digit] of [["1.1.0", "a"], ["1.2.0", "b"]] as const) {
+      await world.release("shop", { ...shop, version, artifacts: [{ ...ARTIFACT, sha256: digest(digit) }] });
+      await world.until("AgentRelease", "shop", (release) => releaseProgress(release) === "done");
+    }
+    await open("/releases/shop");
+    await press("Undo", "would go back to version 1.1.0");
+    await sees(page, "#details", "1.1.0");
   });
 
   await t.step("labels a device, and reads no typed word as an option or a second device", async () => {

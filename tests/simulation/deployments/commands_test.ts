@@ -1,0 +1,51 @@
+/** fleetctl against whole operators: what a preview says is what the devices then do. */
+import { assertEquals, assertStringIncludes } from "@std/assert";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
+import { fleetTest, type SimulatedFleet } from "../releases/simulated_fleet.ts";
+import { containerTest, image } from "./container_fleet.ts";
+
+/** Returns all that it printed. */
+async function fleetctl({ broker, clock, store }: SimulatedFleet, line: string): Promise<string> {
+  const openFleet = () => Promise.resolve(busFleet(broker.connect(), store, () => clock.nowMs()));
+  const { err, out } = await runLine(await MemoryFleet.open(), line, { openFleet });
+  return out + err;
+}
+
+containerTest("deployment undo takes a held and paused change back from the devices that it reached", async (world) => {
+  await world.addMany(13);
+  await world.deploy(image("a"));
+  await world.operator();
+  await world.untilCondition("Ready AllReady");
+  await world.deploy(image("missing"));
+  await world.untilCondition("Held WaveFailed");
+  assertStringIncludes(
+    await fleetctl(world, "deployment status web"),
+    "0 of 13 ready, 0 changing, 3 waiting, 10 failed",
+  );
+  assertStringIncludes(await fleetctl(world, "deployment proceed web --dry-run"), "in this wave: 3 devices");
+  assertStringIncludes(await fleetctl(world, "deployment retry web --dry-run"), "first wave soaks: 10 devices");
+  await fleetctl(world, "deployment pause web");
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "at once: 10 devices that ran it well before\n");
+  await world.untilCondition("Ready AllReady");
+  assertEquals(world.pasts, { "a": 3, "a missing a": 10 });
+  assertStringIncludes(await fleetctl(world, "deployment undo web"), "no good workload is left");
+});
+
+fleetTest("release undo goes back past a dead canary, and a second one does not flip back", async (world) => {
+  const canary = await world.add("c0");
+  const others = await world.addMany(11);
+  await world.apply();
+  await world.operator();
+  await world.until("AllCurrent");
+  await world.apply({ version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] });
+  await world.until("AllCurrent");
+  canary.isOnline = false;
+  await world.run(10);
+  assertStringIncludes(await fleetctl(world, "release undo agent"), "at once: 12 devices that ran it well before\n");
+  await world.run(4);
+  assertEquals(new Set(others.map(({ version }) => version)), new Set(["1.1.0"]));
+  assertStringIncludes(await fleetctl(world, "release undo agent"), "no good version is left");
+});
