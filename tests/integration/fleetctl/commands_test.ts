@@ -124,6 +124,7 @@ fleetctlTest("applies a deployment, and says where containers would change", asy
     '  ~ spec.podmanV0.containers[app].image: "registry.example/shop/app:1.4" -> "registry.example/shop/app:1.5"',
     "  targets 2 devices: 1 would get it, 1 would change containers",
     "  1 device would leave this deployment and remove its containers",
+    "  no canaries, so the first wave soaks: 2 devices",
     "device/device-2 configured (dry run)",
     '  ~ metadata.labels.site: "hall" -> "lab"',
     "  release: none (NoRelease)",
