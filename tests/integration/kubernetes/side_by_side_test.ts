@@ -95,15 +95,17 @@ test("the manifest and commands of docs/guides/kubernetes.md upgrade a first dev
   assertEquals(system.executed.length, 1);
 });
 
-test("a failed canary holds a release until kubectl acknowledges the hold", async (server) => {
+test("a canary that kubectl labels after the release goes first, and holds it until kubectl acknowledges", async (server) => {
   await using fleet = await clusterFleet(server);
   const { world } = fleet;
   await fleet.operator();
   world.device("c1", { outcome: () => "rolled-back" });
   const other = world.device("d1");
-  await world.groups("c1", ["edge"], { canary: "true" });
-  await world.groups("d1", ["edge"]);
-  await fleet.kubectl("apply -f -", manifest("AgentRelease", "stable", { ...RELEASE, maxInFlight: 1 }));
+  for (const id of ["c1", "d1"]) await world.groups(id, ["edge"]);
+  await world.untilDevice("d1", ({ desiredReason }) => desiredReason === "NoRelease");
+  const canary = { ...manifest("Device", "c1", EDGE), metadata: { name: "c1", labels: { canary: "true" } } };
+  const items = [manifest("AgentRelease", "stable", RELEASE), canary];
+  await fleet.kubectl("apply -f -", { apiVersion: "v1", kind: "List", items });
   await fleet.kubectl("wait --for=condition=Held agentrelease/stable --timeout=120s");
   const { code, out } = await fleet.tryFleetctl("$K wait release/stable --for condition=Ready --timeout 2m");
   assertEquals([code, other.seen], [EXIT.blocked, []]);
