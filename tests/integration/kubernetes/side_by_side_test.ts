@@ -19,7 +19,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 const test = sharedApiServer(installCrds);
 
 const RELEASE = release({ name: "stable" }).spec;
-const WORKLOAD = deployment({ name: "web" }).spec;
+const WORKLOAD = deployment({ name: "web", soakSeconds: 0 }).spec;
 const EDGE = { groups: ["edge"] };
 
 function web(tag: number) {
