@@ -98,10 +98,9 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
   const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
   const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
   // A switch leaves the containers that the new workload has dropped for last.
-  if (switching !== undefined) return strangers.some(({ owner }) => containerOf(current, owner) !== undefined);
-  if (strangers.length > 0) return true;
-  return desired !== undefined && own.length === desired.containers.length &&
-    own.every((one) => belongsTo(desired, one)) && !sameContainers(current, desired);
+  if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
+  if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
+  return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
 }
 
 export function containerOf(workload: Workload | undefined, { container }: Ownership): WorkloadContainer | undefined {

@@ -99,8 +99,11 @@ function planDeployment(
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
   // Without an entry, the device only sees through a change that it has begun.
   if ((desired ?? record.switching ?? record.watch) === undefined) return { deployment, slots: [] };
-  const resumed = new Set(change?.isResumed ? change.slots.map(({ key }) => key) : []);
-  return { deployment, slots: planUpkeep(deviceId, record, aim, own, facts).filter(({ key }) => !resumed.has(key)) };
+  const slots = planUpkeep(deviceId, record, aim, own, facts);
+  if (!change?.isResumed) return { deployment, slots };
+  // The switch sees to everything but the containers that stay the same.
+  const switched = new Set(change.slots.map(({ key }) => key));
+  return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
 }
 
 /** Removal needs proof: a complete snapshot without the deployment. */

@@ -132,6 +132,12 @@ Deno.test("planContainers() believes the containers when an older agent has chan
   assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), madeFrom(WEB_2, APP_2)), []);
   assertEquals(stepsAfter(WEB, {}, heldOf([two]), RUNNING, madeFrom(two, side)), []);
   assertEquals(stepsAfter(two, {}, heldOf([WEB]), RUNNING), []);
+  // It took over while a switch was being undone.
+  const renamed = entryOf(1, [side], 2);
+  assertEquals(stepsAfter(WEB, { switching: { stopped: [] } }, heldOf([renamed]), madeFrom(renamed, side)), []);
+  // It finished a switch, which only has to be recorded.
+  const switching = defined({ next: workloadOf(renamed), stopped: [] as string[] });
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([renamed]), madeFrom(renamed, side)), ["change"]);
 });
 
 Deno.test("planContainers() first removes the containers that no deployment names", () => {
