@@ -307,6 +307,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   },
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
+  RolledBack: { steps: ["fix the manifest, or go back everywhere: fleetctl deployment undo NAME"] },
   SecretMissing: { steps: ["on the device, as the agent's user: podman secret create NAME FILE"], retries: true },
 };
 

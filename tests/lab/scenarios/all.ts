@@ -25,6 +25,7 @@ import { TASK_RUNS } from "./task_runs.ts";
 import { UPDATER_PACKAGES } from "./updater_packages.ts";
 import { UPGRADES } from "./upgrades.ts";
 import { WAYS_BACK } from "./ways_back.ts";
+import { WORKLOAD_CHANGES } from "./workload_changes.ts";
 import { WORKLOAD_STORAGE } from "./workload_storage.ts";
 import { WORKLOADS } from "./workloads.ts";
 
@@ -45,6 +46,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...PODMAN,
   ...PODMAN_ENGINE,
   ...WORKLOADS,
+  ...WORKLOAD_CHANGES,
   ...WORKLOAD_STORAGE,
   ...SYSTEM_UPGRADES,
   ...TASK_RUNS,

@@ -23,7 +23,7 @@ const AGENT_BOUNDS = {
 };
 export const WORKLOAD_OPTIONS = { setupOptions: "--podman", agentBounds: AGENT_BOUNDS } as const;
 /** What an operator does when the broker has lost what it had in memory. */
-async function ensureBuckets({ fleet }: LabFleet): Promise<void> {
+export async function ensureBuckets({ fleet }: LabFleet): Promise<void> {
   await waitUntil("the operator's connection", () => fleet.bus.connected, 30_000);
   await fleet.bus.ensureBuckets(BUCKET_SPECS, 1, 1);
 }
