@@ -25,7 +25,7 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
   revision: described("Raise it to start the rollout over. By default 1.", optional(integer(1))),
   paused: described("While true, no further device gets the workload.", optional(flag)),
   soakSeconds: described(
-    "How long the first devices must run the workload without a restart. By default, for two more heartbeats.",
+    "How long the first devices must run the workload without a restart. By default, for three heartbeat intervals.",
     optional(integer(0, SOAK_MAX_S)),
   ),
   maxInFlight: described(

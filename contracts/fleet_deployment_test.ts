@@ -54,8 +54,31 @@ pure("FleetDeployment validates every field", () => {
   const { spec } = deployment;
   const selector = { ...spec.targetSelector, matchExpressions: [] };
   const options = { anything: ["targetSelector.matchExpressions"] };
-  assertStrictDecoder(fleetDeploymentSpec, { ...spec, targetSelector: selector, waitForOffline: false }, options);
-  assertStrictDecoder(fleetDeploymentStatus, deployment.status);
+  const settings = {
+    revision: 2,
+    paused: false,
+    soakSeconds: 60,
+    maxInFlight: 5,
+    rollBack: true,
+    acknowledgedHold: "id",
+  };
+  assertStrictDecoder(
+    fleetDeploymentSpec,
+    { ...spec, ...settings, targetSelector: selector, waitForOffline: false },
+    options,
+  );
+  const at = deployment.metadata.creationTimestamp;
+  const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
+  const waves = [{ cohort: "x86_64", number: 1, size: 10, started: 2, soaking: 1, succeeded: 1 }];
+  const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold, waves, soaking: 1, dying: 1 };
+  const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress };
+  assertStrictDecoder(fleetDeploymentStatus, {
+    ...deployment.status,
+    waiting: 1,
+    rollout,
+    workloadGeneration: 3,
+    lastGoodGeneration: 1,
+  });
   assertRejected(fleetDeploymentSpec, { ...deployment.spec, allowedGroups: [] }, "allowedGroups");
   for (const count of ["targets", "ready", "failed", "pending"]) {
     fleetDeploymentStatus({ ...deployment.status, [count]: 0 }, "");
@@ -150,7 +173,7 @@ pure("a desired generation validates every field", () => {
 
 pure("a desired entry validates every field, whatever else its workload contains", () => {
   const document = sample("desired_entry");
-  assertStrictDecoder(desiredEntry, document);
+  assertStrictDecoder(desiredEntry, { ...document, revision: 2, rollBack: false });
   desiredEntry({ ...document, podmanV0: { containers: [] } }, "");
 });
 

@@ -90,7 +90,7 @@ export class Operator {
       this.#deployments.enqueueDevice(id);
       this.#tasks.onDevice(id);
     };
-    const onPresence = (id: string) => this.#deployments.enqueueDevice(id);
+    const onPresence = (id: string) => this.#deployments.onPresence(id);
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>

@@ -21,6 +21,12 @@ import { cohortName } from "../rollout/waves.ts";
 import { entryState, type ReportedState } from "./deployment_counts.ts";
 import { attemptOf } from "./entries.ts";
 
+/**
+ * An agent looks at its containers 5 s after a change, and then once a minute. A release's soak could end before the
+ * second look, which is the first to show a crash after 20 s.
+ */
+const DEFAULT_SOAK_FACTOR = 2;
+
 /** A deployment with what is remembered of its past. */
 export interface StagedDeployment {
   readonly resource: FleetDeployment;
@@ -74,6 +80,7 @@ export function deploymentChange(deployment: FleetDeployment): Change {
     content: workloadVersion(spec.podmanV0),
     attempts: [attemptOf(uid, identity)],
     settings: spec,
+    defaultSoakFactor: DEFAULT_SOAK_FACTOR,
     summary: status?.rollout ?? (wasHandled ? "unguarded" : undefined),
   };
   CHANGES.set(deployment, change);

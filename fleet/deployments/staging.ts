@@ -68,8 +68,8 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     const isPresent = running !== undefined && workloadIdentity(running) === deploymentChange(resource).identity;
     if (isPresent) return { put: running };
     if (!isOpen && facts.isUncounted) {
-      // An offline device may have moved on since the report that a backup brought back.
-      return running !== undefined && device.status?.liveness === "Online" ? { put: running } : {};
+      // A backup brings back old reports and statuses, but no heartbeat. A device without one may have moved on.
+      return running !== undefined && facts.heartbeatAtMs !== undefined ? { put: running } : {};
     }
   }
   if (isOpen && !hasChange && (device.status?.liveness === "Online" || canTakeBack(deployment, facts))) {

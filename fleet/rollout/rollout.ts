@@ -66,6 +66,8 @@ export interface Change {
   /** The identities under which devices report their attempts at it. */
   readonly attempts: readonly string[];
   readonly settings: RolloutSettings;
+  /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
+  readonly defaultSoakFactor?: number;
   /** The summary in the resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
   readonly summary: RolloutStatus | "unguarded" | undefined;
 }
@@ -211,8 +213,10 @@ function decideRule(undecided: RolloutRecord, facts: RolloutFacts): RolloutRecor
   );
 }
 
-function soakMsOf({ change: { settings: { soakSeconds } }, defaultSoakMs }: RolloutFacts): number {
-  return soakSeconds === undefined ? defaultSoakMs : soakSeconds * 1_000;
+function soakMsOf(
+  { change: { defaultSoakFactor = 1, settings: { soakSeconds } }, defaultSoakMs }: RolloutFacts,
+): number {
+  return soakSeconds === undefined ? defaultSoakMs * defaultSoakFactor : soakSeconds * 1_000;
 }
 
 function verdicts({ members }: RolloutRecord, facts: RolloutFacts) {

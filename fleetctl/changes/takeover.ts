@@ -9,6 +9,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { API_VERSION } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
@@ -103,7 +104,7 @@ function isEarlier(version: string, than: string): boolean {
   return otherPrerelease === undefined || BY_NUMBERS.compare(prerelease, otherPrerelease) < 0;
 }
 
-/** A device reports no spec, so without one another generation counts as other containers. */
+/** A device reports no spec, so without one the generation of another workload counts as other containers. */
 interface Running {
   readonly uid: string;
   readonly generation?: number | undefined;
@@ -115,11 +116,13 @@ function* containerEffects(
   { deployments }: Outlook,
   known: ReadonlySet<string>,
 ): Iterable<readonly [Effect["verb"], string]> {
-  for (const [name, { metadata, spec }] of deployments) {
+  for (const [name, deployment] of deployments) {
+    const { metadata, spec } = deployment;
     const [now, { generation, uid }] = [running.get(name), resourceIdentity(metadata)];
+    const isPresent = (reported = 0) => reported >= workloadGenerationOf(deployment) && reported <= generation;
     if (now === undefined) yield ["start", name];
     else if (now.uid !== uid) yield ["replace", name];
-    else if (now.spec ? !sameContainers(now.spec.podmanV0, spec.podmanV0) : now.generation !== generation) {
+    else if (now.spec ? !sameContainers(now.spec.podmanV0, spec.podmanV0) : !isPresent(now.generation)) {
       yield ["replace", name];
     }
   }

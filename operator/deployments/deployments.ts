@@ -100,6 +100,12 @@ export class Deployments {
     this.#devices.add(id);
   }
 
+  /** A device has come or gone. If its desired state is lost, it first gets a moment to report what it runs. */
+  onPresence(id: string): void {
+    if (this.#cache.held(id).generation === null && this.#cache.reports(id).size > 0) this.#enqueueDeviceLater(id);
+    else this.enqueueDevice(id);
+  }
+
   /** Enqueues every device after an outage, including those known only by their entries. */
   resync(): void {
     for (const id of this.#context.fleet.deviceIds) this.enqueueDevice(id);

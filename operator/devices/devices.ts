@@ -49,7 +49,7 @@ export interface DevicesContext extends OperatorContext {
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
-  /** A device's liveness or architecture has changed. */
+  /** A device's liveness or architecture has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
@@ -174,6 +174,7 @@ export class Devices implements DeviceAccess {
     if (bucket === BUCKETS.upgradeStatus && release !== undefined) this.#context.releases.enqueue(release);
     // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
+    if (bucket === BUCKETS.deviceHeartbeat && before === null) this.#context.onPresence?.(id);
     if (sharedIdChanged || !isRoutine) this.enqueue(id);
   }
 

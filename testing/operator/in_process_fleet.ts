@@ -83,11 +83,15 @@ export class InProcessFleet implements AsyncDisposable {
   }
 
   /** Starts an operator that dies at its n-th write. @returns its bus, which says when it is dead, and how to stop it */
-  async doomedOperator(nth: number, isApplied: boolean): Promise<{ bus: DyingBus; stop: () => Promise<void> }> {
+  async doomedOperator(
+    nth: number,
+    isApplied: boolean,
+    changes: Partial<OperatorOptions> = {},
+  ): Promise<{ bus: DyingBus; stop: () => Promise<void> }> {
     const bus = new DyingBus(await this.#broker.connect(), nth, isApplied);
     const store = new EmbeddedStore(await bus.bucket(BUCKETS.resources));
     this.#ending.signal.addEventListener("abort", () => void bus.close(), { once: true });
-    const stop = await this.operator({ bus, store });
+    const stop = await this.operator({ ...changes, bus, store });
     return {
       bus,
       stop: async () => {

@@ -5,13 +5,15 @@ import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_u
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { decodeBytes, type Decoder } from "../../contracts/codec.ts";
 import { deviceGroups, deviceInfo, heartbeat } from "../../contracts/device.ts";
+import { deploymentStatus, desiredGeneration, GENERATION_TOKEN } from "../../contracts/fleet_deployment.ts";
+import { GOOD_WORKLOADS_PREFIX, goodWorkloads, stagedEntry } from "../../contracts/deployment_rollout.ts";
 import {
-  deploymentStatus,
-  desiredDeployment,
-  desiredGeneration,
-  GENERATION_TOKEN,
-} from "../../contracts/fleet_deployment.ts";
-import { releaseChangeRecord, rolloutHistoryRecord, tickRecord } from "../../contracts/history.ts";
+  deploymentChangeRecord,
+  deploymentRolloutRecord,
+  releaseChangeRecord,
+  rolloutHistoryRecord,
+  tickRecord,
+} from "../../contracts/history.ts";
 import { managedPaths } from "../../contracts/managed_paths.ts";
 import { OPERATOR_INFO_KEY, operatorInfo } from "../../contracts/operator_info.ts";
 import { RESOURCE_KINDS } from "../../contracts/resource.ts";
@@ -32,6 +34,8 @@ import { STORED_RELEASES, type StoredEntry, type StoredRelease } from "./stored_
 const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>>> = {
   rollout: rolloutHistoryRecord,
   change: releaseChangeRecord,
+  "deployment-rollout": deploymentRolloutRecord,
+  "deployment-change": deploymentChangeRecord,
   tick: tickRecord,
 };
 
@@ -39,7 +43,7 @@ const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>
 const DECODERS: Readonly<
   Record<Exclude<BucketName, "fleet-resources">, (key: string) => Decoder<Record<string, unknown>>>
 > = {
-  "desired-state": (key) => key.endsWith(`.${GENERATION_TOKEN}`) ? desiredGeneration : desiredDeployment,
+  "desired-state": (key) => key.endsWith(`.${GENERATION_TOKEN}`) ? desiredGeneration : stagedEntry,
   "deployment-status": () => deploymentStatus,
   "device-info": () => deviceInfo,
   "device-heartbeat": () => heartbeat,
@@ -48,7 +52,7 @@ const DECODERS: Readonly<
   "system-upgrade-intent": () => systemUpgradeAttempt,
   "system-upgrade-status": () => systemUpgradeStatus,
   "task-plan": (key) => key.includes(".") ? taskPlanChunk : taskPlanManifest,
-  "release-rollout": () => rolloutRecord,
+  "release-rollout": (key) => key.startsWith(GOOD_WORKLOADS_PREFIX) ? goodWorkloads : rolloutRecord,
   "task-history": (key) => HISTORY_DECODERS[key.split(".", 1).join()] ?? taskHistoryRecord,
   "device-groups": () => deviceGroups,
 };

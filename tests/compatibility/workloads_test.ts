@@ -1,8 +1,9 @@
 /** A deployment that says more than the agent of the earlier release knows. */
 import { assertEquals, assertNotEquals } from "@std/assert";
 import { untilReported } from "../../testing/agent/reported_deployments.ts";
+import { FAST_AGENT } from "../../testing/fleet/fleet.ts";
 import { FIRST_RELEASE, LATER_RELEASES, testWithRelease } from "./earlier_release.ts";
-import { MixedFleet, resource } from "./mixed_fleet.ts";
+import { MixedFleet, resource, until } from "./mixed_fleet.ts";
 
 testWithRelease(
   "an earlier agent runs no container without its limits, and runs it once it is upgraded",
@@ -45,3 +46,25 @@ testWithRelease(
   },
   { only: LATER_RELEASES },
 );
+
+testWithRelease("a container that restarts under an earlier agent stops the change at the canary", async (release) => {
+  const agent = { version: release.version, path: release.programs["fleet-agent"].path };
+  const agentBounds = { ...FAST_AGENT, workloadResyncMs: 200 };
+  await using mixed = await MixedFleet.start({ devices: { canary: { agent, agentBounds }, other: { agent } } });
+  await mixed.place();
+  await mixed.run("wait", "deployment", "web", "--for", "condition=Ready");
+  await mixed.run("label", "device", "canary", "canary=true");
+  const [canary, other] = mixed.engines.values();
+  const before = other?.all;
+  const podmanV0 = { containers: [{ name: "app", image: "localhost/app:1", env: { CRASHES: "soon" } }] };
+  await mixed.apply(
+    resource("FleetDeployment", "web", { allowedGroups: ["edge"], targetSelector: {}, podmanV0, soakSeconds: 600 }),
+  );
+  await untilReported(mixed.fleet.bus, ["web 2 ready"], "canary");
+  canary?.restart(canary.all[0]?.id ?? "");
+  await untilReported(mixed.fleet.bus, ["web 2 failed ContainerRestarts"], "canary");
+  await until("the hold", async () => (await mixed.run("describe", "deployment", "web")).includes("CanaryFailed"));
+  await mixed.run("deployment", "undo", "web", "--yes");
+  await untilReported(mixed.fleet.bus, ["web 3 ready"], "canary");
+  assertEquals(other?.all, before);
+});

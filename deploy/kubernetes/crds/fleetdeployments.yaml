@@ -421,8 +421,8 @@ spec:
                   description: While true, no further device gets the workload.
                   type: boolean
                 soakSeconds:
-                  description: How long the first devices must run the workload without a restart. By default, for two more heartbeats.
-                    From 0 to 86400.
+                  description: How long the first devices must run the workload without a restart. By default, for three heartbeat
+                    intervals. From 0 to 86400.
                   type: integer
                   format: int64
                   minimum: 0

@@ -12,7 +12,7 @@ import { type ClusterFleet, clusterFleet, manifest, WAIT_MS } from "../../../tes
 
 const DEPLOY = `${import.meta.dirname}/../../../deploy`;
 const RELEASE = { ...release({ name: "stable" }).spec, soakSeconds: 0 };
-const WORKLOAD = deployment({ name: "web" }).spec;
+const WORKLOAD = deployment({ name: "web", soakSeconds: 0 }).spec;
 const EDGE = { groups: ["edge"] };
 const PORT_TWICE = {
   ...WORKLOAD,

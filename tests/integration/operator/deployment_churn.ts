@@ -9,6 +9,9 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { seededRandom } from "../../../testing/seeded_random.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 
+/** For the operators: no device falls silent, although heartbeats are rare. */
+export const PATIENT = { bounds: { heartbeatIntervalMs: 30_000, staleAfterMs: 600_000, lostAfterMs: 1_200_000 } };
+
 const SITES = ["basel", "bern", "chur"];
 const GROUPS = ["edge", "core"];
 
@@ -37,7 +40,7 @@ export class DeploymentChurn {
   async begin(): Promise<void> {
     for (const id of this.#ids) {
       await this.#world.store.create("Device", { name: id, labels: {}, spec: { groups: ["all"] } });
-      this.#world.device(id);
+      this.#world.device(id, { heartbeatMs: 20_000 });
       this.agents.push(this.#world.workloads(id));
     }
     await this.#world.deployment(DeploymentChurn.KEPT, { allowedGroups: ["all"], soakSeconds: 0 });
@@ -80,12 +83,6 @@ export class DeploymentChurn {
         placed.map((one) => `${one.metadata.name} ${one.spec.podmanV0.containers[0]?.image}`).sort(),
       ];
     }));
-  }
-
-  /** What each device runs once all has settled, as `name generation`. */
-  async wanted(): Promise<Map<string, string[]>> {
-    await this.settled();
-    return new Map(this.agents.map(({ id, running }) => [id, running]));
   }
 
   /** Waits until every device runs that by entries that its generation counts, and every deployment counts its targets. */

@@ -3,6 +3,7 @@ import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
 import { withFleetInMemory } from "../../../testing/operator/brokers.ts";
 import type { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
+import { PATIENT } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
 
 const IN_BASEL = { targetSelector: { matchLabels: { site: "basel" } } };
@@ -12,7 +13,7 @@ const NEXT_IMAGE = { podmanV0: { containers: [{ name: "app", image: "registry.ex
 async function makeDevices(world: InProcessFleet): Promise<void> {
   for (const [id, site] of [["d1", "basel"], ["d2", "basel"]] as const) {
     await world.store.create("Device", { name: id, labels: { site }, spec: { groups: ["edge"] } });
-    world.device(id);
+    world.device(id, { heartbeatMs: 20_000 });
   }
 }
 
@@ -33,7 +34,7 @@ async function killedAt(nth: number, isApplied: boolean): Promise<number> {
   let writes = 0;
   await withFleetInMemory(async (world) => {
     await makeDevices(world);
-    const stop = await world.operator();
+    const stop = await world.operator(PATIENT);
     for (const name of ["kept", "old", "edited"]) await world.deployment(name);
     await world.deployment("local", IN_BASEL);
     const agents = [world.workloads("d1"), world.workloads("d2")];
@@ -45,14 +46,14 @@ async function killedAt(nth: number, isApplied: boolean): Promise<number> {
     const history = new DesiredHistory(["kept", "edited"]);
     const watching = history.run(world.bus, ending.signal);
     await changeEverything(world);
-    const { bus, stop: bury } = await world.doomedOperator(nth, isApplied);
+    const { bus, stop: bury } = await world.doomedOperator(nth, isApplied, PATIENT);
     let isDead = false;
     bus.dead.then(() => isDead = true);
     const [first, second] = [["edited 2", "kept 1", "local 1", "new 1"], ["edited 2", "kept 1", "new 1"]];
     const isDone = async () => await world.isTold("d1", first) && await world.isTold("d2", second);
     await waitUntil("the first operator's end", async () => isDead || await isDone());
     await bury();
-    await world.operator();
+    await world.operator(PATIENT);
     const where = `killed at write ${nth}, ${isApplied ? "applied" : "not applied"}`;
     await world.untilTold("d1", first);
     await world.untilTold("d2", second);
@@ -70,12 +71,21 @@ async function killedAt(nth: number, isApplied: boolean): Promise<number> {
   return writes;
 }
 
+/** Runs mostly wait, so several go at once. @returns how many writes an operator made that was not killed */
+async function atEveryWrite(run: (nth: number) => Promise<number>): Promise<number> {
+  const batch = 6;
+  for (let first = 1;; first += batch) {
+    const writes = await Promise.all(Array.from({ length: batch }, (_, index) => run(first + index)));
+    const last = writes.at(-1) ?? 0;
+    if (last < first + batch - 1) return last;
+  }
+}
+
 for (const isApplied of [true, false]) {
   const when = isApplied ? "after" : "before";
   Deno.test(`an operator that is killed ${when} any of its writes leaves no misleading state`, async () => {
-    let nth = 1;
-    while (await killedAt(nth, isApplied) >= nth) nth++;
-    assert(nth > 10, `${nth - 1} writes`);
+    const writes = await atEveryWrite((nth) => killedAt(nth, isApplied));
+    assert(writes >= 10, `${writes} writes`);
   });
 }
 
@@ -92,13 +102,13 @@ async function killedWhileFilling(nth: number): Promise<number> {
     const ending = new AbortController();
     const history = new DesiredHistory(["web", "db"]);
     const watching = history.run(world.bus, ending.signal);
-    const { bus, stop: bury } = await world.doomedOperator(nth, nth % 2 === 0);
+    const { bus, stop: bury } = await world.doomedOperator(nth, nth % 2 === 0, PATIENT);
     let isDead = false;
     bus.dead.then(() => isDead = true);
     const isDone = async () => (await Promise.all(["d1", "d2"].map((id) => world.isTold(id, ALL)))).every(Boolean);
     await waitUntil("the first operator's end", async () => isDead || await isDone());
     await bury();
-    await world.operator();
+    await world.operator(PATIENT);
     for (const id of ["d1", "d2"]) await world.untilTold(id, ALL);
     assertEquals(history.misread, [], `write ${nth}`);
     ending.abort();
@@ -109,7 +119,6 @@ async function killedWhileFilling(nth: number): Promise<number> {
 }
 
 Deno.test("the next operator finishes filling an empty bucket after one is killed", async () => {
-  let nth = 1;
-  while (await killedWhileFilling(nth) >= nth) nth++;
-  assert(nth > 6, `${nth - 1} writes`);
+  const writes = await atEveryWrite(killedWhileFilling);
+  assert(writes >= 6, `${writes} writes`);
 });

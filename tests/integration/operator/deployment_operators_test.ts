@@ -6,7 +6,7 @@ import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { withConfig } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { DeploymentChurn } from "./deployment_churn.ts";
+import { DeploymentChurn, PATIENT } from "./deployment_churn.ts";
 import { DesiredHistory } from "./desired_history.ts";
 
 const IDS = Array.from({ length: 20 }, (_, index) => `d${index}`);
@@ -18,23 +18,16 @@ testOnNats("two operators assign every device its deployments, keep unchanged on
   const ending = new AbortController();
   const history = new DesiredHistory([DeploymentChurn.KEPT]);
   const watching = history.run(world.bus, ending.signal);
-  await world.operator();
-  await world.operator();
+  await world.operator(PATIENT);
+  await world.operator(PATIENT);
   await churn.begin();
-  const agents = IDS.map((id) => world.workloads(id));
   await churn.settled();
   for (let step = 0; step < 60; step++) await churn.step();
   await churn.settled();
   await world.rest();
   await churn.settled();
-  const wanted = await churn.wanted();
-  await waitUntil(
-    "the agents",
-    () => agents.every(({ id, running }) => running.join() === wanted.get(id)?.join()),
-    60_000,
-  );
   assertEquals(history.misread, [], where);
-  for (const { id, history: done } of agents) assertEquals(done.includes("-kept"), false, `${where}, ${id}`);
+  for (const { id, history: done } of churn.agents) assertEquals(done.includes("-kept"), false, `${where}, ${id}`);
   // Nothing is ever written twice, whoever saw it first.
   for (const id of IDS) assertEquals(history.writesOf(id, DeploymentChurn.KEPT), 1, `${where}, ${id}`);
   const revision = await world.revision(BUCKETS.desiredState);
@@ -52,13 +45,13 @@ testOnNats("an operator that comes and goes leaves the same state as one that st
   const watching = history.run(world.bus, ending.signal);
   await churn.begin();
   for (let life = 0; life < 5; life++) {
-    const stop = await world.operator();
+    const stop = await world.operator(PATIENT);
     for (let step = 0; step < 10; step++) await churn.step();
     await stop();
     // What nobody sees happen must be noticed at the next start.
     for (let step = 0; step < 5; step++) await churn.step();
   }
-  await world.operator();
+  await world.operator(PATIENT);
   await churn.settled();
   assertEquals(history.misread, [], `seed ${seed}`);
   ending.abort();
@@ -79,7 +72,6 @@ testOnNats("an operator that is killed repeatedly leaves no misleading state", a
     statusWriteIntervalMs: 20,
     foreignWriteSettleMs: 50,
   };
-  const agents = IDS.map((id) => world.workloads(id));
   await withConfig({ nats: { servers: [server.url] }, fleetSize: 1_000, bounds }, async (path) => {
     for (let life = 0; life < 6; life++) {
       const operator = startChild({ command: fromSource("fleet-operator", ["--config", path]) });
@@ -94,16 +86,10 @@ testOnNats("an operator that is killed repeatedly leaves no misleading state", a
     // The life before may have written everything; this one listens to no signal yet.
     await waitUntil("the operator", () => operator.stderr.includes("caches are synced"));
     await churn.settled();
-    const wanted = await churn.wanted();
-    await waitUntil(
-      "the agents",
-      () => agents.every(({ id, running }) => running.join() === wanted.get(id)?.join()),
-      60_000,
-    );
     assertEquals(await operator.end("SIGTERM"), 0);
   });
   assertEquals(history.misread, [], `seed ${seed}`);
-  for (const { id, history: done } of agents) assertEquals(done.includes("-kept"), false, `seed ${seed}, ${id}`);
+  for (const { id, history: done } of churn.agents) assertEquals(done.includes("-kept"), false, `seed ${seed}, ${id}`);
   ending.abort();
   await watching;
 });

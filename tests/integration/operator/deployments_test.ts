@@ -64,7 +64,7 @@ testOnNats(
     const { status } = await world.until(
       "FleetDeployment",
       "web",
-      ({ status }) => status?.conditions?.some(({ reason }) => reason === "NotAllReady") === true,
+      ({ status }) => status?.conditions?.some(({ reason }) => reason === "NothingLeft") === true,
     );
     assertEquals(status?.conditions?.map(({ type, status, reason }) => `${type} ${status} ${reason}`), [
       "Accepted True Accepted",

@@ -138,8 +138,9 @@ export class ContainerFleet extends SimulatedFleet {
         updatedAt: at,
       };
       host.reported = { key, state, document };
-    } else if (reports?.newest(key)?.deleted === false) return;
-    reports?.write(key, bytesOf(host.reported.document), null, false);
+    }
+    const bytes = bytesOf(host.reported.document);
+    if (reports?.newest(key)?.value.join() !== bytes.join()) reports?.write(key, bytes, null, false);
   }
 }
 

@@ -60,6 +60,15 @@ test("a deployment is not ready before its soak has passed", async (world) => {
   await world.untilCondition("Ready AllReady");
 });
 
+test("the default soak outlasts the two heartbeats that an agent may need to notice a crash", async (world) => {
+  await world.add("c1");
+  await start(world, 1);
+  await world.deploy(image("b"));
+  await world.run(7);
+  assertEquals(world.pasts, { "a": 1, "a b": 1 });
+  await world.untilCondition("Ready AllReady");
+});
+
 test("a failed canary holds the change, keeps it when another overtakes it, and is first again", async (world) => {
   await world.add("c1");
   await start(world, 2);
@@ -113,6 +122,44 @@ test("offline devices give up their places, and do not take a held change when t
   for (const device of away) device.isOnline = true;
   await world.run(4);
   assertEquals(world.pasts, { "a": 8, "a crash": 6 });
+});
+
+test("a workload that fails after it was good gives way to the one before it", async (world) => {
+  await start(world, 3);
+  await world.deploy(image("crash"));
+  await world.untilCondition("Ready AllReady");
+  assertEquals((await world.deployment()).status?.lastGoodGeneration, 2);
+  await world.untilCondition("Stalled Held");
+  await world.add("joiner");
+  await world.run(3);
+  assertEquals(world.pasts, { "a crash": 3, "a": 1 });
+  const records = await documents(world, BUCKETS.taskHistory, historyFilter("deployment-rollout", WEB));
+  assertEquals(records.filter(({ good }) => good).map(({ generation }) => generation), [1]);
+});
+
+test("a restore reverts no device that took the change after the backup, even if it is offline", async (world) => {
+  await world.add("c1");
+  const { stop } = await start(world, 2);
+  await world.deploy({ ...image("b"), soakSeconds: 10 });
+  await world.run(4);
+  const kept = [BUCKETS.resources, BUCKETS.releaseRollout, BUCKETS.deploymentStatus];
+  const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
+  await world.untilCondition("Ready AllReady");
+  const away = world.devices.at(-1);
+  assert(away !== undefined);
+  away.isOnline = false;
+  await stop();
+  await world.lose(BUCKETS.desiredState, BUCKETS.deviceHeartbeat);
+  for (const [index, name] of kept.entries()) {
+    for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
+  }
+  await world.deploy({ soakSeconds: 600 });
+  await world.run(2);
+  await world.operator();
+  await world.run(12);
+  away.isOnline = true;
+  await world.run(4);
+  assertEquals(world.pasts, { "a b": 3 });
 });
 
 test("maxInFlight lets one device change at a time", async (world) => {
