@@ -145,6 +145,7 @@ export class Rollouts<R extends Resource> {
     const stored = await this.#load(name);
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
     if (waitMs > 0 && this.hasProcessed(resource)) return waitMs;
+    const beganAtMs = this.#context.time.nowMs();
     const next = await this.#decide(resource, stored.record);
     if (!sameJson(next, stored.record) && !await this.#write(resource, next, stored.revision)) {
       return LOST_RACE_PAUSE_MS;
@@ -156,7 +157,7 @@ export class Rollouts<R extends Resource> {
     // A step plans every unfinished device of a wave, so a large wave gets fewer steps.
     const pauseMs = isPolling ? pollMs : Math.max(ROLLOUT_STEP_MS, unfinished);
     this.#steps.set(name, { generation: resource.metadata.generation, nextMs: clock.monotonicMs() + pauseMs });
-    const isSettling = next.rule === "Undecided" && this.#awaitsLabels(next);
+    const isSettling = next.rule === "Undecided" && this.#awaitsLabels(next, beganAtMs);
     return isPolling || isSettling || dependsOnTime(next.cohorts ?? []) || next.doubtedAt !== undefined ? pollMs : null;
   }
 
@@ -178,7 +179,7 @@ export class Rollouts<R extends Resource> {
     const current = currentRollout(change, stored, time.nowMs());
     const record = withoutSoaks(current, await this.#reboots.among(current, (id) => this.#kind.target(name, id)));
     const isDeciding = record.rule === "Undecided" && !change.settings.paused &&
-      (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record)));
+      (record.hold !== undefined || (this.#kind.hasTargets(resource) && !this.#awaitsLabels(record, time.nowMs())));
     const labeled = isDeciding || takesLateCanaries(record, time.nowMs()) ? fleet.canaries : undefined;
     const unindexed = current !== stored || (isDeciding && !isDecided(record)) ? this.#firstLook(name, change) : NOBODY;
     const facts = (fresh: FreshTargets, canaries?: Iterable<string>) =>
@@ -210,9 +211,8 @@ export class Rollouts<R extends Resource> {
   }
 
   /** `kubectl apply` writes one resource after another, so the labels of the canaries may follow the change. */
-  #awaitsLabels({ startedAt }: RolloutRecord): boolean {
-    const { store, time } = this.#context;
-    return store.namespace !== undefined && time.nowMs() - Date.parse(startedAt) < KUBECTL_SETTLE_MS;
+  #awaitsLabels({ startedAt }: RolloutRecord, nowMs: number): boolean {
+    return this.#context.store.namespace !== undefined && nowMs - Date.parse(startedAt) < KUBECTL_SETTLE_MS;
   }
 
   /** The index follows the devices' statuses, which do not show a new rollout yet. */
