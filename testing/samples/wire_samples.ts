@@ -158,7 +158,7 @@ export const WIRE_SAMPLES: readonly WireSample[] = [
     name: "desired_entry",
     decoder: desiredEntry,
     maxBytes: DESIRED_STATE_MAX_BYTES,
-    document: { schema: 1, deploymentId: uid, name: "web", generation: 3 },
+    document: { schema: 1, deploymentId: uid, name: "web", generation: 3, revision: 1, rollBack: true },
   },
   {
     name: "desired_deployment",
