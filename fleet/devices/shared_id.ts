@@ -44,11 +44,6 @@ export function bootNumber(bootId: string): number {
   return hash;
 }
 
-/** Differs for each agent process. */
-export function processNumber({ bootId, startedAt }: { readonly bootId: string; readonly startedAt: string }): number {
-  return bootNumber(bootId + startedAt) >>> 2;
-}
-
 /** Whether the newest heartbeats come from two machines. */
 export function isShared(history: BeatHistory | undefined): boolean {
   return history !== undefined && history.alternations >= SHARED_ID_ALTERNATIONS;

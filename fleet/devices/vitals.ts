@@ -8,11 +8,17 @@ import { defined } from "../../contracts/defined.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/limits.ts";
+import { bootNumber } from "./shared_id.ts";
 
 /** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */
 export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
 /** Restarts of one version, with no steady run between them, that make a loop. An installation and a reboot are fewer. */
 export const RESTARTS_IN_A_ROW_MIN = 4;
+
+/** Differs for each agent process. */
+export function processNumber({ bootId, startedAt }: { readonly bootId: string; readonly startedAt: string }): number {
+  return bootNumber(bootId + startedAt) >>> 2;
+}
 
 /** Sorted mount points. Boot partitions are small by design, and a system upgrade checks them itself. */
 export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {

@@ -11,7 +11,7 @@ import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
 import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
-import { processNumber } from "../../fleet/devices/shared_id.ts";
+import { processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
 import { targetOf } from "../../fleet/releases/rollout.ts";

@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS, deploymentStatusKey, desiredEntryKey, generationKey } from "../../contracts/buckets.ts";
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import type { Labels } from "../../fleet/kind.ts";
@@ -206,4 +206,10 @@ Deno.test("deployment devices lists a device that waits for its first workload a
   assert(metadata && status);
   await fleet.access.store.replaceStatus("FleetDeployment", "web", { ...status, waiting: 1 }, metadata.resourceVersion);
   assertEquals((await devices(fleet, { phase: "pending", output: "name" })).out, "device/device-3\ndevice/new\n");
+});
+
+Deno.test("deployment pause warns if the operator is too old to obey it", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.deployment("web", {}, { targets: 1, ready: 1, failed: 0, pending: 0, observedGeneration: 1 });
+  assertStringIncludes((await runLine(fleet, "deployment pause web")).err, "until you upgrade the operator");
 });

@@ -101,6 +101,10 @@ async function undoCommand(
   return EXIT.ok;
 }
 
+type Destination = Pick<RolloutHistoryRecord, "generation" | "version" | "artifacts" | "podmanV0"> & {
+  readonly isGood: boolean;
+};
+
 function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
   return new FleetError(`Cannot undo ${qualifiedName(kind, metadata.name)}: ${why}`, { code: "E_STATE" });
 }
@@ -110,22 +114,30 @@ async function chooseRollout(
   resource: StagedResource,
   to: number | undefined,
   fleet: FleetAccess,
-): Promise<RolloutHistoryRecord> {
+): Promise<Destination> {
   const { kind, metadata, metadata: { name }, spec } = resource;
   const { contentNoun, noun, rollouts } = STAGED[kind];
   const { found, problem } = await rollouts(fleet, name);
-  if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
-  const records = found.filter(({ uid }) => uid === resourceIdentity(metadata).uid);
+  const { uid } = resourceIdentity(metadata);
+  const records = found.filter((record) => record.uid === uid);
   const present = versionOf(spec);
   const chosen = to === undefined
     ? lastGoodRollout(records, present)
     : records.find(({ generation }) => generation === to);
-  if (chosen !== undefined) return chosen;
+  if (chosen !== undefined) return { ...chosen, isGood: wentWell(chosen) };
   const history = `'${shell`fleetctl ${noun} history ${name}`}'`;
-  if (to !== undefined) throw refusal(resource, `it has no rollout of generation ${to}; ${history} lists them`);
+  if (to !== undefined) {
+    throw refusal(resource, problem ?? `it has no rollout of generation ${to}; ${history} lists them`);
+  }
   if (records.some(({ version }) => version !== present)) {
     throw refusal(resource, `no good ${contentNoun} is left to go back to; choose one from ${history} with --to`);
   }
+  // The history may have been lost. Only it can tell whether a good workload was undone, if the present one is good too.
+  const good = kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, uid)).found : [];
+  if (good[0] !== undefined && good.every((entry) => versionOf(entry) !== present)) {
+    return { ...good[0], version: versionOf(good[0]), isGood: true };
+  }
+  if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
     : "removes its containers";
@@ -138,11 +150,11 @@ async function chooseRollout(
 /** Prefers the latest spec with that content, because a release's URLs may have been renewed since its rollout. */
 async function findContent(
   resource: StagedResource,
-  record: RolloutHistoryRecord,
+  record: Destination,
   fleet: FleetAccess,
 ): Promise<Content> {
-  const { kind, metadata: { name } } = resource;
-  const { artifacts, podmanV0, uid, version } = record;
+  const { kind, metadata, metadata: { name } } = resource;
+  const { artifacts, podmanV0, version } = record;
   const changes = explainChanges((await STAGED[kind].changes(fleet, name)).found);
   const known: (Content | undefined)[] = [
     resource.spec,
@@ -150,7 +162,7 @@ async function findContent(
     artifacts && { version, artifacts },
     podmanV0 && { podmanV0 },
     // The largest workloads do not fit in the history.
-    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, uid)).found : [],
+    ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
   ];
   const binaries = (some: NonNullable<typeof artifacts>) => some.map(({ sha256 }) => sha256).sort().join();
   const content = known.find((one) =>
@@ -163,11 +175,11 @@ async function findContent(
 
 function* warnings(
   { kind, metadata: { labels = {} } }: StagedResource,
-  record: RolloutHistoryRecord,
+  record: Destination,
   content: Content,
   namespace: string | undefined,
 ): Iterable<string> {
-  if (!wentWell(record)) yield `the rollout of generation ${record.generation} did not finish well`;
+  if (!record.isGood) yield `the rollout of generation ${record.generation} did not finish well`;
   if ("artifacts" in content && content.artifacts.some(({ url }) => url.includes("?"))) {
     yield "its artifacts' URLs look signed, and may have expired; if downloads fail, apply this version with new ones";
   }

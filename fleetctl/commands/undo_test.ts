@@ -1,7 +1,9 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { AgentReleaseSpec } from "../../contracts/agent_release.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { GOOD_WORKLOADS_PREFIX } from "../../contracts/deployment_rollout.ts";
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../contracts/history.ts";
+import { presentEntry } from "../../fleet/deployments/entries.ts";
 import { contentOf, versionOf } from "../../fleet/kinds/staged.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { recordOf } from "../../fleet/rollout/history.ts";
@@ -121,4 +123,16 @@ Deno.test("release undo finds the artifacts of a rollout that an earlier operato
   await rollOut(fleet, agent("2"));
   await runLine(fleet, "release undo x");
   assertEquals((await stored(fleet)).spec, agent("1").spec);
+});
+
+Deno.test("deployment undo falls back on the operator's last good workload if the history is lost", async () => {
+  const fleet = await MemoryFleet.open();
+  await rollOut(fleet, web("1"));
+  const entries = [{ ...presentEntry(web("1"), 1), deploymentId: await fleet.uidOf("x") }];
+  await fleet.reportAt(BUCKETS.releaseRollout, `${GOOD_WORKLOADS_PREFIX}x`, { schema: 1, entries }, 0);
+  await rollOut(fleet, web("2"));
+  fleet.lose(BUCKETS.taskHistory);
+  await runLine(fleet, "deployment undo x");
+  assertEquals((await stored(fleet, "FleetDeployment")).spec, web("1").spec);
+  assertStringIncludes((await runLine(fleet, "deployment undo x")).err, "apply the earlier manifest instead");
 });

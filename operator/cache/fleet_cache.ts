@@ -13,15 +13,8 @@ import { deviceInfo, heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
-import {
-  type Beat,
-  type BeatHistory,
-  bootNumber,
-  isShared,
-  nextBeatHistory,
-  processNumber,
-} from "../../fleet/devices/shared_id.ts";
-import { heartbeatFacts, type HeartbeatReport, nextRestarts } from "../../fleet/devices/vitals.ts";
+import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
+import { heartbeatFacts, type HeartbeatReport, nextRestarts, processNumber } from "../../fleet/devices/vitals.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";

@@ -255,6 +255,30 @@ test("a server-side apply after fleetctl conflicts only with what a command has 
   assertEquals((await sync(...all(6, { paused: true }))).stderr, "");
 });
 
+test("undo takes back what a GitOps tool has applied, warns of that tool, and leaves it the fields", async (server) => {
+  await using fleet = await clusterFleet(server);
+  const { world } = fleet;
+  await fleet.operator();
+  world.device("d1");
+  const workloads = world.workloads("d1");
+  await world.groups("d1", ["edge"]);
+  const podmanV0 = (tag: number) => ({ containers: [{ name: "app", image: `registry.example/app:${tag}` }] });
+  const labels = { "kustomize.toolkit.fluxcd.io/name": "fleet" };
+  const sync = (tag: number) =>
+    fleet.kubectl(
+      "apply --server-side --field-manager=gitops -f -",
+      manifest("FleetDeployment", "web", { ...WORKLOAD, soakSeconds: 0, podmanV0: podmanV0(tag) }, { labels }),
+    );
+  for (const generation of [1, 2]) {
+    await sync(generation);
+    await world.untilDeployment("web", { lastGoodGeneration: generation }, WAIT_MS);
+  }
+  assertStringIncludes((await fleet.tryFleetctl("$K deployment undo web")).err, "Flux manages this deployment");
+  assertEquals((await fleet.store.get("FleetDeployment", "web"))?.spec.podmanV0, podmanV0(1));
+  await waitUntil("the earlier workload", () => workloads.running.join() === "web 3", WAIT_MS);
+  await sync(4);
+});
+
 test("kubectl and fleetctl apply refuse a hold of over 90 days, and kubectl a rebuilt version", async (server) => {
   await using fleet = await clusterFleet(server);
   for (const apply of ["apply -f -", "apply --server-side --force-conflicts -f -"]) {
