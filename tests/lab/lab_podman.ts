@@ -74,7 +74,8 @@ export async function startRegistry({ device, kind }: LabFleet): Promise<ImageRe
   await device.sh("mkdir -p /etc/containers/registries.conf.d");
   const insecure = `[[registry]]\nlocation = ${JSON.stringify(registry.host)}\ninsecure = true\n`;
   await device.write("/etc/containers/registries.conf.d/lab.conf", insecure);
-  // The service reads the file only once. Its socket starts it again.
-  await device.sh("systemctl --user -M fleet-agent@ stop podman.service");
+  // The service reads the file only once. A new socket ensures that no process that outlives the stop answers again.
+  await device.sh("systemctl --user -M fleet-agent@ stop podman.socket podman.service");
+  await device.sh("systemctl --user -M fleet-agent@ start podman.socket");
   return registry;
 }
