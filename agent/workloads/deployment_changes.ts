@@ -10,12 +10,12 @@ import type { Logger } from "../../lib/log.ts";
 import { applyChange, type ChangeOptions, pullKeyOf } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
 import type { Ownership } from "./container_labels.ts";
-import { abandoned, begun, committed, isGoingBack, type Observation, observed } from "./deployment_record.ts";
+import { abandoned, begun, committed, type Observation, observed } from "./deployment_record.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
 import { type ChangePlan, slotsAfter } from "./plan_change.ts";
-import { type ContainerPlan, isRemoved } from "./plan_containers.ts";
+import { type ContainerPlan, isRemoved, type Problem } from "./plan_containers.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 
@@ -35,6 +35,8 @@ interface DeploymentChangesOptions {
 /** A change whose new containers are being verified in the background. */
 export interface Trial {
   readonly change: ChangePlan;
+  /** By slot: why the last try failed. How this one ends is reported only once a whole workload runs again. */
+  readonly failures: ReadonlyMap<string, Problem | null>;
   readonly ended: Promise<unknown>;
   /** Restores the old workload. */
   readonly cancel: () => void;
@@ -129,6 +131,7 @@ export class DeploymentChanges {
     const cancelling = new AbortController();
     const started = Promise.withResolvers<null>();
     const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
+    const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
     let isRemembered = false;
     const applying = applyChange(change, {
       ...options,
@@ -150,7 +153,12 @@ export class DeploymentChanges {
     const applied = await Promise.race([applying, started.promise]);
     if (applied !== null) return applied;
     const ended = applying.finally(() => this.#trials.delete(deploymentId));
-    this.#trials.set(deploymentId, { change, ended: ended.catch(() => {}), cancel: () => cancelling.abort() });
+    this.#trials.set(deploymentId, {
+      change,
+      failures,
+      ended: ended.catch(() => {}),
+      cancel: () => cancelling.abort(),
+    });
     onEnd(ended);
     return null;
   }
@@ -201,9 +209,11 @@ export class DeploymentChanges {
     const slots = slotsAfter(plan.slots, [...changes.values()].filter(({ isGoingBack }) => !isGoingBack))
       .filter(({ owner: { deploymentId } }) => held.entries.has(deploymentId) || isRemoved(held, deploymentId));
     const replaced = new Map(
-      plan.slots.filter(({ owner }) => !trials.has(owner.deploymentId)).map((slot) => [slot.key, slot]),
+      plan.slots.map((slot) => [slot.key, slot]),
     );
     const failureOf = (slot: SlotPlan) => {
+      const trial = trials.get(slot.owner.deploymentId);
+      if (trial !== undefined) return trial.failures.get(slot.key) ?? null;
       const old = replaced.get(slot.key);
       const [ofNew, ofOld] = [this.attempts.failureOf(slot), old ? serving.failureOf(old) : null];
       if (ofNew === null) return changes.get(slot.owner.deploymentId)?.isBlocked ? ofOld : null;
@@ -229,7 +239,7 @@ export class DeploymentChanges {
     const record = this.#records.get(view.deploymentId);
     if (record?.takenBack === undefined) return view;
     const { error } = record.takenBack;
-    if (!isGoingBack(record)) {
+    if (change === undefined) {
       const since = view.error === undefined ? "" : `, where ${view.error}`;
       return {
         ...view,
@@ -238,7 +248,7 @@ export class DeploymentChanges {
         error: bounded(`${error}; rolled back to the previous workload${since}`),
       };
     }
-    const [failure] = (change?.slots ?? []).flatMap((slot) => this.attempts.failureOf(slot) ?? []);
+    const [failure] = change.slots.flatMap((slot) => this.attempts.failureOf(slot) ?? []);
     const next = failure === undefined ? "going back to the previous workload" : `cannot go back: ${failure.error}`;
     return { ...view, phase: "failed", reason: "ContainerRestarts", error: bounded(`${error}; ${next}`) };
   }

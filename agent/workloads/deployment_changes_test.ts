@@ -132,6 +132,15 @@ storyTest("one failing container restores all, and a fix does not wait for the n
   await until(world, "ready", 10_000);
 });
 
+storyTest("a failed change is reported only once the old workload runs again", async (world) => {
+  desire(world, NEW);
+  await world.until("the trial", () => world.running().includes("web-1.ui_next"));
+  world.engine.before = (_, what) => what === "start web-1.api" ? world.clock.sleep(90_000) : undefined;
+  world.engine.exit(world.engine.named("web-1.ui_next")?.id ?? "", 1);
+  await until(world, "failed", 120_000);
+  assertEquals(runs(world), OLD_RUNS);
+});
+
 storyTest("an undo does not wait for the health check of the change", async (world) => {
   desire(world, [...NEW, app("slow", "8", 0, { healthCheck: { command: ["/check"], startPeriodSeconds: 1_800 } })]);
   await world.clock.advance(30_000);

@@ -59,7 +59,7 @@ export function seemsInService(one: Owned, { switching }: DeploymentRecord, own:
 }
 
 /** Whether the device has decided to take its workload back, and has yet to do so. */
-export function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
+function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
   return takenBack !== undefined && watch !== undefined;
 }
 
