@@ -148,6 +148,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   proceededAt: optional(instant),
   brakedAfter: optional(integer(0)),
   doubtedAt: optional(instant),
+  content: optional(object({ name: shortText, since: optional(instant) })),
 });
 /** The state of a rollout that operators share. */
 export type RolloutRecord = {
@@ -176,4 +177,6 @@ export type RolloutRecord = {
   readonly brakedAfter?: number;
   /** Since when silent devices may be either dying or in an outage. Nothing starts until that is clear. */
   readonly doubtedAt?: string;
+  /** What the devices are to run, and since when their deaths count against it. A retry keeps both. */
+  readonly content?: { readonly name: string; readonly since?: string };
 };

@@ -3,11 +3,13 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import { HEARTBEAT_INTERVAL_MS } from "../../contracts/limits.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { defaultSoakMs, type Target } from "./canaries.ts";
 import { type Gate, gateOf } from "./gate.ts";
 import { type Change, currentRollout, nextRollout } from "./rollout.ts";
+import { SurvivalIndex } from "./survival_index.ts";
 
 export interface RolloutPreview {
   readonly record: RolloutRecord;
@@ -30,7 +32,12 @@ export function previewRollout(
   const isInferred = stored === undefined && typeof change.summary === "object" &&
     change.summary.identity === change.identity;
   const taken = where(() => isInferred);
-  const record = nextRollout(currentRollout(change, stored, nowMs), {
+  const survival = new SurvivalIndex();
+  for (const [id, { life }] of targets) if (life !== undefined) survival.set(change.uid, id, life, true);
+  const current = currentRollout(change, stored, nowMs);
+  // The operator waits a moment before it holds a change over silent devices. A preview shows where that ends.
+  const doubtedAt = current.rule === "Unguarded" ? undefined : new Date(0).toISOString();
+  const record = nextRollout(defined({ ...current, doubtedAt }), {
     nowMs,
     change,
     defaultSoakMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS),
@@ -42,6 +49,7 @@ export function previewRollout(
     uncounted: new Set(),
     underWay: where(({ stage }) => stage === "underWay").keys(),
     queued: due.keys(),
+    peers: survival.peers(change.uid),
     cohorts: [...new Set(targets.values().map(({ cohort }) => cohort))],
     inLine: (_cohort, line) => (line === "taken" ? taken : due).keys(),
   });

@@ -23,7 +23,7 @@ import { partialList } from "../display/format.ts";
 import { BRAKE_FAILURES_MIN, brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
 import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
 import { type Gate, gateOf, isDecided, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
-import { isDyingHold, judgeSurvival } from "./survival.ts";
+import { contentAfter, isDyingHold, judgeSurvival } from "./survival.ts";
 import type { Peers } from "./survival_index.ts";
 import {
   advanceWaves,
@@ -94,6 +94,7 @@ export function currentRollout(change: Change, stored: RolloutRecord | undefined
     inFlight: earlier?.inFlight ?? [],
     cohorts: [],
     attempted: [],
+    content: contentAfter(earlier, change.content, nowMs),
   };
   if (earlier !== undefined) return fresh;
   if (summary === "unguarded") {

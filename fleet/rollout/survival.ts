@@ -4,12 +4,19 @@
  *
  * @module
  */
+import { defined } from "../../contracts/defined.ts";
 import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { BRAKE_FAILURES_MIN, brakeApplies } from "./brake.ts";
 import { deathOf, type Life, type Peers, SOON_AFTER_MS, type Symptom, SYMPTOMS } from "./survival_index.ts";
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the others. */
 const UNLIKE_FACTOR = 2;
+
+/**
+ * How old deaths may be to begin a hold, in ms. A container's trouble is dated by its change, so this is where "soon
+ * after" ends for it. Silence may have had the excuse of an outage for a night.
+ */
+const NEWS_FOR_MS: Readonly<Record<Symptom, number>> = { DevicesRestarting: SOON_AFTER_MS, DevicesSilent: 86_400_000 };
 
 export interface SurvivalFacts {
   readonly nowMs: number;
@@ -31,6 +38,24 @@ export function isDyingHold(hold: { readonly reason: string } | undefined): bool
   return SYMPTOMS.some((symptom) => symptom === hold?.reason);
 }
 
+/**
+ * The `content` of a new record. Earlier deaths must not stall a change that goes back: the few devices that still run
+ * that content are just those that fell silent on it.
+ */
+export function contentAfter(
+  earlier: RolloutRecord | undefined,
+  name: string,
+  nowMs: number,
+): { name: string; since?: string } {
+  if (earlier === undefined) return { name };
+  const isRetry = earlier.content?.name === name;
+  return defined({ name, since: isRetry ? countedSince(earlier) : new Date(nowMs).toISOString() });
+}
+
+function countedSince({ content, proceededAt }: RolloutRecord): string | undefined {
+  return proceededAt ?? content?.since;
+}
+
 /** @returns undefined if this operator lags behind the devices, and must leave the record as it is */
 export function judgeSurvival(record: RolloutRecord, facts: SurvivalFacts): Survival | undefined {
   const { content, lifeOf, nowMs, peers, spreadMs } = facts;
@@ -44,7 +69,8 @@ export function judgeSurvival(record: RolloutRecord, facts: SurvivalFacts): Surv
   const isCounted = (id: string) => peers.some(({ dead }) => SYMPTOMS.some((symptom) => dead[symptom].ids.has(id)));
   if (witness !== undefined && !isCounted(witness)) return undefined;
 
-  const fromMs = record.proceededAt === undefined ? 0 : Date.parse(record.proceededAt);
+  const since = countedSince(record);
+  const fromMs = since === undefined ? 0 : Date.parse(since);
   const [loss] = [...losses(record, fromMs, facts).take(1)];
   if (loss === undefined) return fewDying(peers.filter((group) => group.content === content), fromMs);
   const device = witness ?? loss.changed.flatMap(({ dead }) => [...dead[loss.symptom].ids]).at(-1) ?? "";
@@ -87,16 +113,15 @@ function* losses({ hold }: RolloutRecord, fromMs: number, facts: SurvivalFacts):
       // Nearly every step ends here, without having counted anything.
       if (!areMany(sum(changed, ({ dead }) => dead[symptom].times.size))) continue;
       const dead = deadFrom(fromMs);
-      if (!areMany(dead)) continue;
+      const isNews = deadFrom(nowMs - NEWS_FOR_MS[symptom]) >= BRAKE_FAILURES_MIN;
+      if (!areMany(dead) || !(isNews || isDyingHold(hold))) continue;
       const loss = { symptom, cohort, changed };
       const compared = allOthers.some(belongs) ? allOthers.filter(belongs) : allOthers;
       const isUnlike = ({ hit, size }: Others) =>
         size === 0 || dead * size > UNLIKE_FACTOR * hit * sum(changed, (group) => group.size);
       if (symptom === "DevicesRestarting") {
         const others = { size: sum(compared, (group) => group.online), hit: sum(compared, (g) => g.restarting) };
-        // A container's trouble is dated by its change, so here is where "soon after" ends for it.
-        const isTimely = hold?.reason === symptom || deadFrom(nowMs - SOON_AFTER_MS) >= BRAKE_FAILURES_MIN;
-        if (isTimely && isUnlike(others)) yield { ...loss, dead, others };
+        if (isUnlike(others)) yield { ...loss, dead, others };
         continue;
       }
       const times = changed.map((group) => group.dead[symptom].times).filter(({ size }) => size > 0);

@@ -107,6 +107,11 @@ Deno.test("containers that fail long after a change begin no hold, but keep one 
   assertEquals(judgeSurvival(record({ hold }), facts)?.hold?.device, "d1");
 });
 
+Deno.test("devices that have been silent for over a day begin no hold", () => {
+  assertEquals(judgeSurvival(record(), factsOf([[3, silent(5)]], 5 + 1_440))?.dying, 3);
+  assertEquals(judgeSurvival(record(), factsOf([[3, silent(5)]], 6 + 1_440)), {});
+});
+
 Deno.test("one or two dead devices are reported only if they are the majority", () => {
   assertEquals(judgeSurvival(record(), factsOf([[2, silent(5)], [1]])), { dying: 2 });
   assertEquals(judgeSurvival(record(), factsOf([[2, silent(5)], [2]])), {});

@@ -236,7 +236,9 @@ export function isAwaited(cohorts: readonly Cohort[], facts: WaveFacts): boolean
 export function failedSoak(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
   const first = cohorts.filter((cohort) => mustSoak(cohort) && placesOf(cohort).length > 0);
   const hasRun = (target: Target | undefined) => target?.stage === "done" && !target.isOnHold;
-  const unlucky = first.flatMap((cohort) => unluckyOf(cohort, facts)).filter((id) => hasRun(facts.target(id)));
+  const unlucky = first.flatMap((cohort) =>
+    unluckyOf(cohort, facts).filter((id) => hasRun(facts.target(id)) && cohort.soaks.some((soak) => soak.id === id))
+  );
   const fallen = first.reduce((left, { excused = 0 }) => left - excused, unlucky.length);
   const isMost = cohorts.every(({ wave }) => wave === 1) && 2 * fallen > cohorts.flatMap(placesOf).length;
   if (fallen < BRAKE_FAILURES_MIN && !isMost) return undefined;

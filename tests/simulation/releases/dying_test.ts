@@ -3,6 +3,7 @@ import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
+import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
 import { RUN_ID } from "../../../testing/samples/task_samples.ts";
 import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { fleetTest as test, type ModelDevice, type SimulatedFleet } from "./simulated_fleet.ts";
@@ -57,6 +58,17 @@ test("a retry does not clear the deaths, and proceeding does", async (world) => 
   await world.until("DevicesSilent");
   await world.proceed();
   await world.until("AllCurrent");
+});
+
+test("devices that fell silent on an earlier version do not stall going back to it", async (world) => {
+  setOnline((await finished(world)).devices, false);
+  await world.until("DevicesSilent");
+  const late = await world.add("late");
+  await world.apply({ version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] });
+  await world.run(8);
+  await world.apply({ version: "1.1.0", artifacts: [ARTIFACT] });
+  await world.until("AllCurrent");
+  assertEquals(late.executed.map(({ targetVersion }) => targetVersion), ["1.2.0", "1.1.0"]);
 });
 
 test("agents that keep restarting stall the release, although they send heartbeats", async (world) => {
