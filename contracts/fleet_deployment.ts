@@ -150,7 +150,7 @@ export type DesiredEntry = {
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
   readonly name: string;
-  /** Generation of the deployment's spec. */
+  /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
   /** Raised to let a device try again what it has rolled back. Default 1. */
   readonly revision?: number;
@@ -169,7 +169,7 @@ export type DesiredDeployment = {
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
   readonly name: string;
-  /** Generation of the deployment's spec. */
+  /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
   /** Raised to let a device try again what it has rolled back. Default 1. */
   readonly revision?: number;
