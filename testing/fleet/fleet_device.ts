@@ -10,6 +10,7 @@ import type { UpdaterState } from "../../contracts/updater_protocol.ts";
 import { waitUntil } from "../wait_until.ts";
 import { askUpdater } from "./ask_updater.ts";
 import { type Child, startChild } from "../child_process.ts";
+import { ownCache } from "../builds/own_cache.ts";
 
 /** What a device is set up with, as `install.sh` would. */
 export interface DeviceSetup {
@@ -93,7 +94,11 @@ export class FleetDevice {
    */
   startUpdater(within = (command: readonly string[]) => command): void {
     if (this.#updater !== null && !this.#updater.hasEnded) return;
-    this.#updater = startChild({ command: within(this.#command), logFile: this.updaterLog });
+    this.#updater = startChild({
+      command: within(this.#command),
+      logFile: this.updaterLog,
+      env: ownCache("fleet-updater"),
+    });
   }
 
   /** The updater's process, while one was started. */

@@ -5,6 +5,7 @@
  */
 import { buildScript } from "../../build/script_form.ts";
 import { type Child, startChild } from "../child_process.ts";
+import { ownCache } from "../builds/own_cache.ts";
 
 /** Times of the operator, lowered so that a test need not wait for them. */
 export const FAST_OPERATOR = {
@@ -75,7 +76,8 @@ export class FleetOperator implements AsyncDisposable {
   /** Starts it; nothing happens while it runs. */
   start(): Child {
     if (this.#child !== null && !this.#child.hasEnded) return this.#child;
-    return this.#child = startChild({ command: [this.#program, "--config", this.configFile], logFile: this.logFile });
+    const command = [this.#program, "--config", this.configFile];
+    return this.#child = startChild({ command, logFile: this.logFile, env: ownCache("fleet-operator") });
   }
 
   /** Its process, while one was started. */

@@ -7,6 +7,7 @@ import { buildScript } from "../../../build/script_form.ts";
 import { type Child, startChild } from "../../child_process.ts";
 import { type ControlPlaneOptions, startControlPlane } from "../nats/control_plane.ts";
 import { TestIssuer } from "./test_issuer.ts";
+import { ownCache } from "../../builds/own_cache.ts";
 
 export type SecuredPlane = Awaited<ReturnType<typeof startSecuredPlane>>;
 
@@ -24,7 +25,8 @@ export async function startSecuredPlane(options: ControlPlaneOptions = {}) {
     const outPath = `${plane.dir}/fleet-operator`;
     await buildScript({ program: "fleet-operator", version: "1.0.0", outPath });
     await Deno.writeTextFile(logFile, "");
-    const child = startChild({ command: [outPath, "auth-callout", "--config", calloutConfig], logFile });
+    const command = [outPath, "auth-callout", "--config", calloutConfig];
+    const child = startChild({ command, logFile, env: ownCache("fleet-operator") });
     owned.use(child);
     await child.printed(/auth callout started/);
     return child;

@@ -11,10 +11,12 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import { JOURNAL_MAX_BYTES, RECORD_SCHEMA, recordDecoder } from "../../../updater/agent_upgrade/journal.ts";
 import { EXIT_QUARANTINED } from "../../../updater/commands/status.ts";
 import { type ProgramResult, tryProgram } from "../../../testing/run_program.ts";
+import { ownCache } from "../../../testing/builds/own_cache.ts";
 
 /** Runs a command of the updater's program on a device, as root would. */
 async function updaterCommand(fleet: Fleet, device: FleetDevice, ...args: string[]): Promise<ProgramResult> {
-  return await tryProgram(`${fleet.directory}/fleet-updater`, [...args, "--root", device.root]);
+  const env = ownCache("fleet-updater");
+  return await tryProgram(`${fleet.directory}/fleet-updater`, [...args, "--root", device.root], { env });
 }
 
 async function quarantine(fleet: Fleet, device: FleetDevice): Promise<void> {
