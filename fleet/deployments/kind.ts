@@ -218,6 +218,7 @@ export function workloadText(workload: PodmanV0): string {
 
 export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
   const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout } = {} } = deployment;
+  const isFirst = resourceIdentity(deployment.metadata).generation === 1;
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
@@ -225,7 +226,7 @@ export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
       `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
       "find the cause: fleetctl describe device NAME",
       "fix the image, registry or device (the agent retries automatically), or apply a corrected spec",
-      `or go back: ${shell`fleetctl deployment undo ${name}`}`,
+      ...isFirst ? [] : [`or go back: ${shell`fleetctl deployment undo ${name}`}`],
     ],
   }];
   switch (deploymentState(deployment)) {
