@@ -61,6 +61,8 @@ const LONG_TESTS: readonly string[] = [
   "tests/compatibility/devices_test.ts",
   "tests/conformance/resource_store_kubernetes_test.ts",
   "tests/conformance/bus_nats_test.ts",
+  "tests/simulation/crash/power_cut_test.ts",
+  "tests/simulation/system_upgrade/upgrade_crash_test.ts",
 ];
 
 /** How many other files of a folder share a process at most. More would leave one shard running alone at the end. */
