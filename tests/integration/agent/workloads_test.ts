@@ -54,12 +54,16 @@ workloadTest("an emptied bucket, a lost generation and an interrupted snapshot r
   await waitUntil("blocked", async () => (await blocked()).includes("removing nothing"));
   // After a restart the agent knows only the empty bucket.
   await life.stop();
+  // Changes that arrive together share a pass, so only the regular passes are sure to come.
+  fixture.config = { ...fixture.config, bounds: { ...fixture.config.bounds, workloadResyncMs: 200 } };
   life = fixture.start({ engine });
   await fixture.ready(life);
   // One entry of two: the rest is still on its way, or was lost.
   await desired.writeGeneration(2);
   await desired.writeEntry(entryDocument(1, [APP]));
-  await waitUntil("a look at what is left", () => engine.calls.filter((call) => call === "list").length > 3);
+  const looks = () => engine.calls.filter((call) => call === "list").length;
+  const looksBefore = looks();
+  await waitUntil("a look at what is left", () => looks() > looksBefore + 1);
   await desired.write(both);
   await untilReported(fixture.operator, ["web-1 1 ready", "web-2 1 ready"]);
   await waitUntil("unblocked", async () => (await blocked()) === "");
