@@ -137,7 +137,7 @@ test("an unreadable deployment says why, keeps its containers, is exported, and 
   const workloads = world.workloads("d1");
   await world.groups("d1", ["edge"]);
   await fleet.kubectl("apply -f -", manifest("FleetDeployment", "web", WORKLOAD));
-  await untilConditions(server, fleet, "FleetDeployment", "web", /AllReady/);
+  await untilConditions(server, fleet, "FleetDeployment", "web", /Ready=True AllReady/);
 
   await fleet.kubectl("apply -f -", manifest("FleetDeployment", "web", PORT_TWICE));
   const lines = await untilConditions(
@@ -171,7 +171,7 @@ test("an unreadable deployment says why, keeps its containers, is exported, and 
   const corrected = manifest("FleetDeployment", "web", WORKLOAD);
   assertStringIncludes(await fleet.fleetctl("$K apply --dry-run -f -", corrected), "web configured");
   assertStringIncludes(await fleet.fleetctl("$K apply -f -", corrected), "web configured");
-  await untilConditions(server, fleet, "FleetDeployment", "web", /Accepted=True[^]*AllReady/);
+  await untilConditions(server, fleet, "FleetDeployment", "web", /Accepted=True[^]*Ready=True AllReady/);
   assert(!workloads.history.includes("-web"), workloads.history.join());
 });
 
