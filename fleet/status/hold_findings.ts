@@ -75,7 +75,7 @@ export function holdFinding(resource: Staged, failures: readonly string[]): Find
     code: dying,
     urgent: true,
     what: `${title} is held: devices ${isSilent ? "fall silent" : "keep restarting or failing"} after they take it`,
-    why: [...why, `One of them is ${hold.device}`],
+    why: why.toSpliced(1, 0, `One of them is ${hold.device}`),
     next: isSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",

@@ -1,5 +1,5 @@
 /**
- * The stored documents of an invented fleet on a bad night: a release fails on one architecture, a site is dark, a run
+ * The stored documents of an invented fleet on a bad night: a release has stopped by itself, a site is dark, a run
  * and a deployment have failures, and a year of runs lies behind.
  *
  * @module
@@ -53,55 +53,70 @@ export class BadNight {
     status: ResourceOf[K]["status"],
     labels = {},
   ): Stored {
-    const metadata = { name, labels, uid, generation: 1, creationTimestamp: this.#ago(160) };
+    // The release has had an earlier version, so it can be undone.
+    const generation = kind === "AgentRelease" ? 2 : 1;
+    const metadata = { name, labels, uid, generation, creationTimestamp: this.#ago(160) };
     return [BUCKETS.resources, resourceKey(kind, name), encodeDocument({ kind, metadata, spec, status }), 0];
   }
 
+  /** Its canaries were x86_64, which went on in waves. The first wave of aarch64 began to crash late in its soak. */
   *#release(): Generator<Stored> {
-    const counts = { targets: this.#size, current: 0, upgrading: 0, rolledBack: 0 };
+    const counts = { targets: this.#size, current: 0, rolledBack: 0 };
+    const reached = Math.round(this.#size * 0.38);
     for (let index = 0; index < this.#size; index++) {
-      const turn = index / this.#size / 0.7;
-      const at = this.#ago(135 * (1 - turn) + 6 * Math.sin(turn * 3 * Math.PI));
-      const isArm = turn > 0.6 && (index * index) % 101 < 5;
+      const arch = index % 13 === 12 ? "aarch64" : "x86_64";
+      const isFirstArm = arch === "aarch64" && index < 130;
+      const site = index % 36 === 0 ? "old-harbour" : `station-${index % 36}`;
+      const at = this.#ago(index < 3 ? 159 : index < 130 ? 97 : 94 - 50 * (index / reached) ** 0.9);
       const attempt = { releaseName: "agent-2-4", targetVersion: "2.4.0", startedAt: at, updatedAt: at };
       const error = `cannot open /dev/ttyAMA0: permission denied${this.#taint}`;
-      const progress: Partial<DeviceStatus> = turn >= 1
-        ? { desiredReason: turn < 1.02 ? "Upgrading" : "Queued" }
-        : isArm
+      const progress: Partial<DeviceStatus> = isFirstArm && index < 26
         ? { desiredReason: "RolledBack", upgrade: { ...attempt, phase: "failed", reason: "ExitedBeforeReady", error } }
-        : { desiredReason: "UpToDate", agentVersion: "2.4.0", upgrade: { ...attempt, phase: "complete" } };
-      if (turn < 1) counts[isArm ? "rolledBack" : "current"]++;
-      else if (turn < 1.02) counts.upgrading++;
-      const site = index % 36 === 0 ? "old-harbour" : `station-${index % 36}`;
+        : isFirstArm || (arch === "x86_64" && index < reached)
+        ? { desiredReason: "UpToDate", agentVersion: "2.4.0", upgrade: { ...attempt, phase: "complete" } }
+        : { desiredReason: "ReleaseHeld" };
+      if (progress.upgrade !== undefined) counts[progress.upgrade.phase === "failed" ? "rolledBack" : "current"]++;
       const status = sampleDeviceStatus({
         agentVersion: "2.3.1",
-        arch: isArm ? "aarch64" : "x86_64",
+        arch,
         os: { name: `Debian${this.#taint}`, version: "12", kernel: "6.1.0-18" },
         desiredRelease: "agent-2-4",
         ...progress,
+        ...isFirstArm && index >= 26 && { restartingSince: this.#ago(44 + index / 60) },
         ...index % 97 === 5 && { step: "podman", blocked: `Cannot reach Podman: connection refused${this.#taint}` },
         ...index % 211 === 7 && { fullDisks: ["/var"] },
-        ...site === "old-harbour" && { liveness: "Stale", livenessSince: this.#ago(15 + turn / 2) },
+        ...site === "old-harbour" && { liveness: "Stale", livenessSince: this.#ago(15 + 0.7 * index / this.#size) },
       });
       yield this.#resource("Device", idOf(index), uuid(1_000 + index), { groups: ["edge"] }, status, {
         site,
         "device-id": idOf(index),
       });
     }
-    const times = { startedAt: this.#ago(160), openedAt: this.#ago(137) };
-    const rollout = { identity: digest("a"), rule: "CanariesFirst", canaries: 3, canariesPassed: 3, ...times } as const;
-    const { spec } = release({ name: "agent-2-4", version: "2.4.0" });
-    yield this.#resource("AgentRelease", "agent-2-4", uuid(1), spec, sampleReleaseStatus({ ...counts, rollout }));
+    const times = { startedAt: this.#ago(160), openedAt: this.#ago(98) };
+    const message = "8 of 8 aarch64 script devices keep restarting or failing on version 2.4.0; " +
+      `0 of the ${Math.floor(this.#size / 13) - 8} without it do`;
+    const hold = { id: "DevicesRestarting-1", reason: "DevicesRestarting", device: idOf(38), message } as const;
+    const waves = [
+      { cohort: "aarch64 script", number: 1, size: 10, started: 10, soaking: 8, succeeded: 0 },
+      { cohort: "x86_64 script", number: 4 },
+    ];
+    const canaries = { rule: "CanariesFirst", canaries: 3, canariesPassed: 3 } as const;
+    const rollout = { identity: digest("a"), ...canaries, ...times, hold, dying: 8, waves };
+    const held = { type: "Held", status: "True", reason: hold.reason, message, observedGeneration: 2 } as const;
+    const conditions = [{ ...held, lastTransitionTime: this.#ago(44) }];
+    const { spec } = release({ name: "agent-2-4", version: "2.4.0", soakSeconds: 3_600, maxInFlight: 100 });
+    const status = sampleReleaseStatus({ ...counts, rollout, conditions });
+    yield this.#resource("AgentRelease", "agent-2-4", uuid(1), spec, status);
     const transitions = ["preparing", "stopping", "starting", "complete"].map((phase, step) => ({
       phase,
-      at: this.#ago(135 - step / 20),
+      at: this.#ago(159 - step / 20),
     }));
     const upgrade = { schema: 1, attemptId: uuid(1), deviceId: idOf(1), targetVersion: "2.4.0", phase: "complete" };
     yield [
       BUCKETS.upgradeStatus,
       idOf(1),
-      json({ ...upgrade, startedAt: this.#ago(135), updatedAt: this.#ago(134), transitions }),
-      134,
+      json({ ...upgrade, startedAt: this.#ago(159), updatedAt: this.#ago(158), transitions }),
+      158,
     ];
   }
 

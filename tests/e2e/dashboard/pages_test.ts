@@ -14,7 +14,7 @@ import { MARKUP, storeBadNight, teamDashboard } from "./built_dashboards.ts";
 const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   "/": [
     "2 things need you now",
-    "architecture aarch64",
+    "Version 2.4.0 is held",
     "at this pace",
     "canaries passed",
     "deadline",
@@ -99,13 +99,13 @@ browserTest("a team's dashboard", async (page, t) => {
     await open("/");
     for (const key of ["Tab", "Enter", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
     await sees(page, "#spoken", "Copied");
-    assertEquals(await page.evaluate("navigator.clipboard.readText()"), "fleetctl release pause agent-2-4");
+    assertEquals(await page.evaluate("navigator.clipboard.readText()"), "fleetctl release undo agent-2-4");
     // No operator runs here, so this run stays unhandled.
     const earlier = new EmbeddedStore(resources, { nowMs: () => Date.now() - 900_000 });
     await earlier.create("TaskRun", { name: "unhandled", labels: {}, spec: runSpec() });
     await sees(page, "#urgent", "fleet-operator is not running");
     await sees(page, "#spoken", "3 things need you now");
-    assertMatch(await page.locator(":focus").getAttribute("aria-label") ?? "", /release pause/);
+    assertMatch(await page.locator(":focus").getAttribute("aria-label") ?? "", /release undo/);
   });
 
   await t.step("keeps what is being typed, and warns of an absent operator and unreadable devices", async () => {

@@ -3,6 +3,8 @@
  *
  *     ./dev deno run -A tests/e2e/dashboard/screenshots.ts FOLDER [PATH...]
  *
+ * `docs/dashboard.png` is the top of `now-1280-light.png`.
+ *
  * @module
  */
 import { BUCKET_SPECS } from "../../../contracts/buckets.ts";
