@@ -9,19 +9,14 @@ import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import type { FailureClass } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { pause } from "../../../lib/async.ts";
-import type { KvBucket } from "../../../lib/bus/port.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
-import { Operator } from "../../../operator/operator.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
-import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
 import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
 import { statusOf } from "../../../testing/samples/agent_samples.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
+import { type OperatorFaults, startOperator } from "../fleet/faulty_operator.ts";
 
 export const NAME = "agent";
 const BOUNDS = { heartbeatIntervalMs: 2_000, staleAfterMs: 8_000, lostAfterMs: 30_000 };
@@ -127,15 +122,6 @@ export class ModelDevice {
   }
 }
 
-export interface OperatorFaults {
-  /** It dies at this write, which is applied if the number is even. */
-  readonly diesAt?: number;
-  /** How far a watch is behind. */
-  readonly lagMs?: (bucket: BucketName, filter: string) => number;
-  /** How long a write takes to arrive. */
-  readonly latencyMs?: () => number;
-}
-
 export class SimulatedFleet implements AsyncDisposable {
   readonly clock = new FakeClock();
   readonly broker = new MemoryBroker(() => this.clock.nowMs());
@@ -170,47 +156,12 @@ export class SimulatedFleet implements AsyncDisposable {
     assert((await this.store.replace("Device", { name, labels, spec: { groups } }, version)).ok);
   }
 
-  async operator({ diesAt = Infinity, lagMs, latencyMs }: OperatorFaults = {}) {
-    const { clock } = this;
-    const stopping = new AbortController();
-    const bus = new DyingBus(this.broker.connect(), diesAt, diesAt % 2 === 0);
-    const delay = async (ms = 0) => ms > 0 && await pause(clock, ms, stopping.signal);
-    const bind = bus.bucket.bind(bus);
-    bus.bucket = async (name): Promise<KvBucket> => {
-      const bucket = await bind(name);
-      return {
-        ...bucket,
-        create: (...args) => delay(latencyMs?.()).then(() => bucket.create(...args)),
-        update: (...args) => delay(latencyMs?.()).then(() => bucket.update(...args)),
-        delete: (...args) => delay(latencyMs?.()).then(() => bucket.delete(...args)),
-        async *watch(filter, ...rest) {
-          const behindMs = lagMs?.(name, filter) ?? 0;
-          for await (const event of bucket.watch(filter, ...rest)) {
-            if (event.kind === "entry") await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
-            yield event;
-          }
-        },
-      };
-    };
-    const running = new Operator({
-      bus,
-      buckets: { specs: BUCKET_SPECS, fleetSize: 100, replicas: 1 },
-      store: new EmbeddedStore(await bus.bucket(BUCKETS.resources)),
-      groups: deviceSpecGroups,
-      bounds: BOUNDS,
-      statusWriteIntervalMs: 500,
-      foreignWriteSettleMs: 2_000,
-      log: silentLogger,
-      clock,
-      sliceMs: Infinity,
-    }).run(stopping.signal);
-    const stop = async () => {
-      stopping.abort();
-      await bus.close();
-      await running;
-    };
-    this.#stack.defer(stop);
-    return { bus, stop };
+  async operator(faults: OperatorFaults = {}) {
+    const { broker, clock } = this;
+    const setting = { broker, clock, bounds: BOUNDS, fleetSize: 100, statusWriteIntervalMs: 500 };
+    const operator = await startOperator(setting, faults);
+    this.#stack.defer(operator.stop);
+    return operator;
   }
 
   /** Creates the release, or changes these fields of it. */

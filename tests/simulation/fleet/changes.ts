@@ -1,0 +1,59 @@
+/**
+ * The changes that the model rolls out, and what is wrong with the bad ones. Each content has a number, which shows in
+ * its version or image tag.
+ *
+ * @module
+ */
+import { sha256Hex } from "../../../contracts/digest.ts";
+
+export const KINDS = ["release", "deployment"] as const;
+export type Kind = (typeof KINDS)[number];
+
+/** The fleet has one resource of each kind. */
+export const RESOURCES = {
+  release: { kind: "AgentRelease", name: "agent" },
+  deployment: { kind: "FleetDeployment", name: "web" },
+} as const;
+
+export const BUILDS = [
+  { arch: "x86_64", form: "compiled" },
+  { arch: "x86_64", form: "script" },
+  { arch: "aarch64", form: "compiled" },
+  { arch: "aarch64", form: "script" },
+] as const;
+export type Build = (typeof BUILDS)[number];
+
+export interface Flaw {
+  /** It cannot be downloaded, exits before it is ready, keeps crashing, or takes the device off the network. */
+  readonly symptom: "unavailable" | "neverStarts" | "crashes" | "silences";
+  /** How long it runs before it crashes or silences the device, counted from each start. */
+  readonly afterS: number;
+  /** The devices that it harms. Default all */
+  readonly only?: Partial<Build>;
+}
+
+export function harms({ only }: Flaw, { arch, form }: Build): boolean {
+  return (only?.arch ?? arch) === arch && (only?.form ?? form) === form;
+}
+
+export const versionOf = (content: number) => `1.${content}.0`;
+export const binaryOf = (content: number, { arch, form }: Build) => sha256Hex(`${content} ${arch} ${form}`);
+
+/** The number in a version or an image. */
+export function contentIn(text: string): number {
+  return Number(/(?:^1\.|app:)(\d+)/.exec(text)?.[1]);
+}
+
+/** The members of a spec that hold its content. */
+export function specOf(kind: Kind, content: number) {
+  if (kind === "deployment") {
+    return { podmanV0: { containers: [{ name: "app", image: `registry.example/app:${content}` }] } };
+  }
+  const artifacts = BUILDS.map((build) => ({
+    ...build,
+    url: `https://artifacts.example/${content}/${build.arch}-${build.form}`,
+    sha256: binaryOf(content, build),
+    maxBytes: 1_000_000,
+  }));
+  return { version: versionOf(content), artifacts };
+}

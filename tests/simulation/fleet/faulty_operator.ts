@@ -1,0 +1,77 @@
+/**
+ * A whole operator on a fake clock, which may lag, write slowly and die.
+ *
+ * @module
+ */
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import type { LivenessBounds } from "../../../fleet/devices/liveness.ts";
+import { EmbeddedStore, type EmbeddedStoreOptions } from "../../../fleet/stores/embedded.ts";
+import { pause } from "../../../lib/async.ts";
+import type { KvBucket } from "../../../lib/bus/port.ts";
+import { silentLogger } from "../../../lib/log.ts";
+import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
+import { Operator } from "../../../operator/operator.ts";
+import { DyingBus } from "../../../testing/fakes/dying_bus.ts";
+import type { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import type { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+
+export interface OperatorFaults {
+  /** It dies at this write, which is applied if the number is even. */
+  readonly diesAt?: number;
+  /** How far a watch is behind. */
+  readonly lagMs?: (bucket: BucketName, filter: string) => number;
+  /** How long a write takes to arrive. */
+  readonly latencyMs?: () => number;
+}
+
+interface Setting {
+  readonly broker: MemoryBroker;
+  readonly clock: FakeClock;
+  readonly bounds: LivenessBounds;
+  readonly fleetSize: number;
+  readonly statusWriteIntervalMs: number;
+  readonly storeOptions?: EmbeddedStoreOptions;
+}
+
+export async function startOperator(
+  { broker, clock, fleetSize, storeOptions, ...timings }: Setting,
+  { diesAt = Infinity, lagMs, latencyMs }: OperatorFaults,
+) {
+  const stopping = new AbortController();
+  const bus = new DyingBus(broker.connect(), diesAt, diesAt % 2 === 0);
+  const delay = async (ms = 0) => ms > 0 && await pause(clock, ms, stopping.signal);
+  const bind = bus.bucket.bind(bus);
+  bus.bucket = async (name): Promise<KvBucket> => {
+    const bucket = await bind(name);
+    return {
+      ...bucket,
+      create: (...args) => delay(latencyMs?.()).then(() => bucket.create(...args)),
+      update: (...args) => delay(latencyMs?.()).then(() => bucket.update(...args)),
+      delete: (...args) => delay(latencyMs?.()).then(() => bucket.delete(...args)),
+      async *watch(filter, ...rest) {
+        const behindMs = lagMs?.(name, filter) ?? 0;
+        for await (const event of bucket.watch(filter, ...rest)) {
+          if (event.kind === "entry") await delay(event.entry.receivedAtMs + behindMs - clock.nowMs());
+          yield event;
+        }
+      },
+    };
+  };
+  const running = new Operator({
+    ...timings,
+    bus,
+    buckets: { specs: BUCKET_SPECS, fleetSize, replicas: 1 },
+    store: new EmbeddedStore(await bus.bucket(BUCKETS.resources), storeOptions),
+    groups: deviceSpecGroups,
+    foreignWriteSettleMs: 2_000,
+    log: silentLogger,
+    clock,
+    sliceMs: Infinity,
+  }).run(stopping.signal);
+  const stop = async () => {
+    stopping.abort();
+    await bus.close();
+    await running;
+  };
+  return { bus, stop };
+}

@@ -1,0 +1,391 @@
+/**
+ * A scripted device: its agent, its container and its system upgrades. It knows only what the broker tells it, and keeps
+ * the truth about what it took and how that went.
+ *
+ * @module
+ */
+import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
+import { type BucketName, BUCKETS, deploymentStatusKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
+import { HEARTBEAT_INTERVAL_MS } from "../../../contracts/limits.ts";
+import { APT_FULL_UPGRADE_V1, type SystemUpgradeAttempt } from "../../../contracts/system_upgrade.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { sampleHeartbeat } from "../../../testing/fleetctl/memory_fleet.ts";
+import { statusOf } from "../../../testing/samples/agent_samples.ts";
+import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
+import { binaryOf, type Build, contentIn, type Flaw, harms, type Kind, versionOf } from "./changes.ts";
+
+/** A current agent takes a container back after this many restarts. */
+const ROLL_BACK_AFTER_RESTARTS = 3;
+const REBOOT_MS = 40_000;
+const TASK_PHASES = ["upgrading", "rebooting", "succeeded"] as const;
+
+/** A device has begun to take a change. */
+export interface Start {
+  readonly machine: Machine;
+  readonly kind: Kind;
+  readonly content: number;
+  readonly revision: number;
+  readonly atMs: number;
+}
+
+export interface Surroundings {
+  nowMs(): number;
+  readonly flaws: ReadonlyMap<number, Flaw>;
+  /** The values that the bucket holds for this device. */
+  inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array>;
+  /** Null deletes the key. */
+  publish(bucket: BucketName, key: string, value: Uint8Array | null): void;
+  onStart(start: Start): void;
+}
+
+export interface Traits {
+  readonly build: Build;
+  /** An agent of an earlier release reports neither its binary nor restarts, and never takes a container back. */
+  readonly isOld: boolean;
+  /** How long a download and a switch take. */
+  readonly installS: number;
+  /** Every change fails on it, through no fault of the change. */
+  readonly isBroken?: boolean;
+}
+
+/** An agent or a container. */
+interface Program {
+  readonly content: number;
+  startedAtMs: number;
+  restarts: number;
+}
+
+export class Machine {
+  hasNetwork = true;
+  /** Whether it puts off agent upgrades, as with a full disk. */
+  defers = false;
+  /** Set when the broker has news for it. */
+  hasMail = false;
+  readonly runs: { release: Program; deployment?: Program | undefined };
+  /** Since when a change has made it crash or kept it silent. */
+  readonly harmedSinceMs: Partial<Record<Kind, number | undefined>> = {};
+  readonly #world: Surroundings;
+  /** The last word on each key, and the keys that the broker has yet to get. */
+  readonly #said = new Map<string, readonly [BucketName, string, Uint8Array | null]>();
+  readonly #unsent = new Set<string>();
+  readonly #attempts = new Set<string>();
+  #boot = 1;
+  #bootsAtMs: number | undefined;
+  #beat = { sequence: 0, dueMs: 0 };
+  #deferred: { attemptId: string; reason: string; since: string } | undefined;
+  #upgrade: { readonly attempt: AgentUpgradeAttempt; readonly endsAtMs: number } | undefined;
+  #task: { readonly attempt: SystemUpgradeAttempt; readonly rebootsAtMs: number } | undefined;
+  #held = NOTHING_HELD;
+  #entry: HeldEntry | undefined;
+  #pullEndsAtMs: number | undefined;
+  #previous: number | undefined;
+  #outcome: { readonly phase: string; readonly reason?: string } = { phase: "pending" };
+  #outcomeSince = "";
+
+  constructor(readonly id: string, readonly traits: Traits, world: Surroundings, firstBeatMs: number) {
+    this.#world = world;
+    this.runs = { release: this.#started(0) };
+    this.#announce();
+    this.#beat.dueMs += firstBeatMs;
+  }
+
+  get isSilenced(): boolean {
+    return this.#isDue("release", "silences") || this.#isDue("deployment", "silences");
+  }
+
+  get isRebooting(): boolean {
+    return this.#bootsAtMs !== undefined;
+  }
+
+  get isOnline(): boolean {
+    return this.hasNetwork && !this.isRebooting && !this.isSilenced;
+  }
+
+  isBusyWith(kind: Kind): boolean {
+    return (kind === "release" ? this.#upgrade : this.#pullEndsAtMs) !== undefined;
+  }
+
+  reboot(): void {
+    this.#bootsAtMs = this.#world.nowMs() + REBOOT_MS;
+  }
+
+  /** An agent publishes again what the broker has lost. */
+  onBrokerRestored(): void {
+    for (const key of this.#said.keys()) this.#unsent.add(key);
+  }
+
+  tick(): void {
+    const nowMs = this.#world.nowMs();
+    if (this.#bootsAtMs !== undefined) {
+      if (nowMs < this.#bootsAtMs) return;
+      this.#comeUp();
+    }
+    if (this.#upgrade !== undefined && nowMs >= this.#upgrade.endsAtMs) this.#endUpgrade(this.#upgrade.attempt);
+    if (this.#pullEndsAtMs !== undefined && nowMs >= this.#pullEndsAtMs) this.#endPull();
+    if (this.#task !== undefined && nowMs >= this.#task.rebootsAtMs) {
+      this.#reportTask(this.#task.attempt, "rebooting");
+      this.#flush();
+      return this.reboot();
+    }
+    this.#suffer();
+    if (!this.isOnline) return;
+    if (this.hasMail) this.#readMail();
+    this.#flush();
+    if (nowMs >= this.#beat.dueMs) this.#sendHeartbeat();
+  }
+
+  #flawOf(content: number | undefined): Flaw | undefined {
+    const flaw = this.#world.flaws.get(content ?? 0);
+    return flaw && harms(flaw, this.traits.build) ? flaw : undefined;
+  }
+
+  #isDue(kind: Kind, symptom: Flaw["symptom"]): boolean {
+    const program = this.runs[kind];
+    const flaw = this.#flawOf(program?.content);
+    return flaw?.symptom === symptom && this.#world.nowMs() - (program?.startedAtMs ?? 0) >= flaw.afterS * 1_000;
+  }
+
+  #started(content: number): Program {
+    return { content, startedAtMs: this.#world.nowMs(), restarts: 0 };
+  }
+
+  #run(kind: Kind, content: number): void {
+    this.runs[kind] = this.#started(content);
+    this.harmedSinceMs[kind] = undefined;
+  }
+
+  #suffer(): void {
+    for (const kind of ["release", "deployment"] as const) {
+      const program = this.runs[kind];
+      const crashes = this.#isDue(kind, "crashes");
+      if (crashes || this.#isDue(kind, "silences")) this.harmedSinceMs[kind] ??= this.#world.nowMs();
+      if (program === undefined || !crashes) continue;
+      program.startedAtMs = this.#world.nowMs();
+      program.restarts++;
+      if (kind === "release") this.#announce();
+      else if (this.#pullEndsAtMs === undefined) this.#onContainerCrash(program);
+    }
+  }
+
+  #comeUp(): void {
+    this.#bootsAtMs = undefined;
+    this.#boot++;
+    for (const program of Object.values(this.runs)) if (program) program.startedAtMs = this.#world.nowMs();
+    this.#announce();
+    if (this.#task !== undefined) this.#reportTask(this.#task.attempt, "succeeded");
+    this.#task = undefined;
+  }
+
+  /** What a new agent process says first. */
+  #announce(): void {
+    const { build, isOld } = this.traits;
+    const { content } = this.runs.release;
+    this.#beat = { sequence: 0, dueMs: this.#world.nowMs() };
+    this.hasMail = true;
+    this.#say(BUCKETS.deviceInfo, this.id, {
+      schema: 1,
+      deviceId: this.id,
+      agentVersion: versionOf(content),
+      ...build,
+      os: { name: "Debian", version: "12", kernel: "6.1" },
+      updater: { version: "1.0.0", capabilities: ["https", APT_FULL_UPGRADE_V1] },
+      ...!isOld && { workloads: { enabled: true, schema: 2 }, binarySha256: binaryOf(content, build) },
+      step: "ready",
+      bootId: this.#bootId,
+      startedAt: this.#now,
+      updatedAt: this.#now,
+    });
+  }
+
+  #sendHeartbeat(): void {
+    const nowMs = this.#world.nowMs();
+    const { content, restarts, startedAtMs } = this.runs.release;
+    this.#beat = { sequence: this.#beat.sequence + 1, dueMs: nowMs + HEARTBEAT_INTERVAL_MS };
+    const beat = sampleHeartbeat(this.id, {
+      agentVersion: versionOf(content),
+      bootId: this.#bootId,
+      sequence: this.#beat.sequence,
+      at: this.#now,
+      uptimeMs: nowMs - startedAtMs,
+    });
+    const vitals = { ...beat.vitals, ...!this.traits.isOld && { restarts } };
+    this.#world.publish(BUCKETS.deviceHeartbeat, this.id, bytesOf({ ...beat, vitals, deferred: this.#deferred }));
+  }
+
+  #readMail(): void {
+    this.#followDesiredState();
+    const unseen = <T extends { attemptId: string }>(bucket: BucketName) =>
+      this.#world.inbox(bucket, this.id).values().map((value): T => JSON.parse(new TextDecoder().decode(value)))
+        .find(({ attemptId }) => !this.#attempts.has(attemptId));
+    const attempt = unseen<AgentUpgradeAttempt>(BUCKETS.upgradeIntent);
+    const task = unseen<SystemUpgradeAttempt>(BUCKETS.systemUpgradeIntent);
+    this.hasMail = attempt !== undefined || task !== undefined;
+    const isPutOff = attempt !== undefined && (this.defers || this.#task !== undefined);
+    const since = this.#deferred?.since ?? this.#now;
+    this.#deferred = isPutOff ? { attemptId: attempt.attemptId, reason: "DiskLow", since } : undefined;
+    if (this.#upgrade !== undefined || this.#task !== undefined) return;
+    if (attempt !== undefined && !isPutOff) {
+      this.#attempts.add(attempt.attemptId);
+      if (contentIn(attempt.targetVersion) === this.runs.release.content) {
+        return this.#reportUpgrade(attempt, "complete");
+      }
+      this.#upgrade = { attempt, endsAtMs: this.#begin("release", attempt.targetVersion, attempt.releaseRevision) };
+      this.#reportUpgrade(attempt, "preparing");
+    } else if (task !== undefined) {
+      this.#attempts.add(task.attemptId);
+      this.#task = { attempt: task, rebootsAtMs: this.#world.nowMs() + this.traits.installS * 1_000 };
+      this.#reportTask(task, "upgrading");
+    }
+  }
+
+  /** @returns when the download ends */
+  #begin(kind: Kind, name: string, revision = 1): number {
+    const atMs = this.#world.nowMs();
+    this.#world.onStart({ machine: this, kind, content: contentIn(name), revision, atMs });
+    return atMs + this.traits.installS * 1_000;
+  }
+
+  #endUpgrade(attempt: AgentUpgradeAttempt): void {
+    this.#upgrade = undefined;
+    const content = contentIn(attempt.targetVersion);
+    const symptom = this.#flawOf(content)?.symptom;
+    if (this.traits.isBroken || symptom === "unavailable") {
+      const failure = { failureClass: "environment", reason: "DownloadFailed", error: "the server answered 404" };
+      return this.#reportUpgrade(attempt, "failed", failure);
+    }
+    if (symptom === "neverStarts") {
+      const transitions = ["rolling-back", "failed"].map((phase) => ({ phase, at: this.#now }));
+      const failure = { failureClass: "version", reason: "ExitedBeforeReady", error: "exited with 1", transitions };
+      this.#reportUpgrade(attempt, "failed", failure);
+      this.runs.release.startedAtMs = this.#world.nowMs();
+      return this.#announce();
+    }
+    this.#run("release", content);
+    this.#announce();
+    this.#reportUpgrade(attempt, "complete");
+  }
+
+  #reportUpgrade(attempt: AgentUpgradeAttempt, phase: UpgradePhase, more = {}): void {
+    const { artifact: { sha256: artifactSha256 }, releaseIdentity } = attempt;
+    const startedAt = new Date(this.#world.nowMs() - (phase === "preparing" ? 0 : this.traits.installS * 1_000));
+    const status = statusOf(attempt, phase, { startedAt: startedAt.toISOString(), updatedAt: this.#now });
+    this.#say(BUCKETS.upgradeStatus, this.id, { ...status, artifactSha256, releaseIdentity, ...more });
+  }
+
+  #reportTask(attempt: SystemUpgradeAttempt, phase: (typeof TASK_PHASES)[number]): void {
+    const at = this.#now;
+    const isBack = phase === "succeeded";
+    const status = systemStatus(attempt, phase, {
+      startedAt: attempt.createdAt,
+      updatedAt: at,
+      transitions: TASK_PHASES.slice(0, TASK_PHASES.indexOf(phase) + 1).map((phase) => ({ phase, at })),
+      summary: isBack ? { bootIdBefore: bootId(this.#boot - 1), bootIdAfter: this.#bootId } : {},
+      ...isBack && { firstHeartbeat: { sequence: 1, bootId: this.#bootId, at } },
+    });
+    this.#say(BUCKETS.systemUpgradeStatus, systemUpgradeKey(this.id, attempt.runId), status);
+  }
+
+  /** Reads the desired state by the agent's own rule. */
+  #followDesiredState(): void {
+    const values = [...this.#world.inbox(BUCKETS.desiredState, this.id)].map(([key, value]) => ({ key, value }));
+    this.#held = applySnapshot(this.#held, readSnapshot(this.id, values)).held;
+    const [before, entry] = [this.#entry, [...this.#held.entries.values()].at(-1)];
+    this.#entry = entry;
+    if (before !== undefined && before.deploymentId !== entry?.deploymentId) {
+      this.#say(BUCKETS.deploymentStatus, deploymentStatusKey(this.id, before.deploymentId), null);
+      this.runs.deployment =
+        this.harmedSinceMs.deployment =
+        this.#pullEndsAtMs =
+        this.#previous =
+          undefined;
+    }
+    if (entry === undefined) return;
+    const isRetried = !this.traits.isOld && entry.revision !== before?.revision;
+    if (before?.deploymentId === entry.deploymentId && imageOf(before) === imageOf(entry) && !isRetried) {
+      if (before.generation !== entry.generation) this.#reportWorkload(this.#outcome);
+    } else if (contentIn(imageOf(entry)) === this.runs.deployment?.content) {
+      this.#pullEndsAtMs = undefined;
+      this.#reportRunning(this.runs.deployment);
+    } else {
+      this.#pullEndsAtMs = this.#begin("deployment", imageOf(entry), entry.revision);
+      this.#reportWorkload({ phase: "progressing", reason: "Pulling" });
+    }
+  }
+
+  #endPull(): void {
+    this.#pullEndsAtMs = undefined;
+    const content = contentIn(imageOf(this.#entry));
+    const symptom = this.traits.isBroken ? "unavailable" : this.#flawOf(content)?.symptom;
+    if (symptom === "unavailable") return this.#reportWorkload({ phase: "failed", reason: "ImageUnavailable" });
+    if (symptom === "neverStarts") return this.#reportWorkload({ phase: "failed", reason: "ContainerFailed" });
+    this.#previous = this.harmedSinceMs.deployment === undefined ? this.runs.deployment?.content : undefined;
+    this.#run("deployment", content);
+    this.#reportWorkload({ phase: "ready" });
+  }
+
+  #onContainerCrash(container: Program): void {
+    // It may be left over from an earlier entry, because the present one could not be pulled.
+    if (container.content !== contentIn(imageOf(this.#entry))) return;
+    const mayGoBack = !this.traits.isOld && this.#entry?.rollBack !== false;
+    if (!mayGoBack || this.#previous === undefined || container.restarts < ROLL_BACK_AFTER_RESTARTS) {
+      return this.#reportRunning(container);
+    }
+    this.#run("deployment", this.#previous);
+    this.#previous = undefined;
+    this.#reportWorkload({ phase: "failed", reason: "RolledBack" });
+  }
+
+  #reportRunning({ restarts }: Program): void {
+    this.#reportWorkload(restarts === 0 ? { phase: "ready" } : { phase: "failed", reason: "ContainerRestarts" });
+  }
+
+  #reportWorkload(outcome: { readonly phase: string; readonly reason?: string }): void {
+    if (this.#entry === undefined) return;
+    const { deploymentId, generation, name } = this.#entry;
+    if (outcome.phase !== this.#outcome.phase || outcome.reason !== this.#outcome.reason) {
+      this.#outcomeSince = this.#now;
+    }
+    this.#outcome = outcome;
+    const { phase, reason } = outcome;
+    const restarts = this.traits.isOld ? undefined : this.runs.deployment?.restarts || undefined;
+    const state = reason === "ContainerRestarts" ? "restarting" : { ready: "running", failed: "failed" }[phase];
+    this.#say(BUCKETS.deploymentStatus, deploymentStatusKey(this.id, deploymentId), {
+      ...{ schema: 1, deviceId: this.id, deploymentId, name, generation, phase, reason },
+      error: phase === "failed" ? `app: ${reason}` : undefined,
+      containers: [{ name: "app", state: state ?? "pulling", restarts }],
+      since: this.#outcomeSince,
+      updatedAt: this.#now,
+    });
+  }
+
+  #say(bucket: BucketName, key: string, document: object | null): void {
+    this.#said.set(`${bucket} ${key}`, [bucket, key, document && bytesOf(document)]);
+    this.#unsent.add(`${bucket} ${key}`);
+  }
+
+  #flush(): void {
+    if (!this.isOnline) return;
+    for (const key of this.#unsent) {
+      const said = this.#said.get(key);
+      if (said !== undefined) this.#world.publish(...said);
+    }
+    this.#unsent.clear();
+  }
+
+  get #now(): string {
+    return new Date(this.#world.nowMs()).toISOString();
+  }
+
+  get #bootId(): string {
+    return bootId(this.#boot);
+  }
+}
+
+function bootId(boot: number): string {
+  return `${String(boot).padStart(8, "0")}-0000-4000-8000-000000000000`;
+}
+
+function imageOf(entry: HeldEntry | undefined): string {
+  return entry?.workload.kind === "containers" ? entry.workload.containers[0]?.image ?? "" : "";
+}

@@ -1,0 +1,186 @@
+/**
+ * A fleet in memory with the product's real timings: real operators, real `fleetctl` commands, and scripted devices.
+ *
+ * @module
+ */
+import { assertEquals } from "@std/assert";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import { HEARTBEAT_INTERVAL_MS, LOST_AFTER_MS, STALE_AFTER_MS } from "../../../contracts/limits.ts";
+import { API_VERSION } from "../../../contracts/resource.ts";
+import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
+import type { BusEntry } from "../../../lib/bus/port.ts";
+import { isFollowed } from "../../../lib/bus/republish.ts";
+import { STATUS_WRITE_INTERVAL_MS } from "../../../operator/config.ts";
+import { FakeClock, settle } from "../../../testing/fakes/fake_clock.ts";
+import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
+import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
+import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { type Flaw, type Kind, RESOURCES } from "./changes.ts";
+import { type OperatorFaults, startOperator } from "./faulty_operator.ts";
+import { Machine, type Start, type Surroundings, type Traits } from "./machine.ts";
+
+/** Devices act this often. */
+export const TICK_S = 5;
+
+const BOUNDS = { heartbeatIntervalMs: HEARTBEAT_INTERVAL_MS, staleAfterMs: STALE_AFTER_MS, lostAfterMs: LOST_AFTER_MS };
+const NO_MAIL = new Map<string, Uint8Array>();
+
+export type Backup = ReadonlyMap<BucketName, readonly BusEntry[]>;
+
+export interface Manifest {
+  readonly kind: string;
+  readonly metadata: { readonly name: string; readonly labels?: Readonly<Record<string, string>> | undefined };
+  readonly spec: object;
+}
+
+export class World implements Surroundings, AsyncDisposable {
+  readonly clock = new FakeClock();
+  readonly broker = new MemoryBroker(() => this.#restoredAtMs ?? this.nowMs());
+  readonly machines = new Map<string, Machine>();
+  readonly flaws = new Map<number, Flaw>();
+  readonly operators = new Set<Awaited<ReturnType<typeof startOperator>>>();
+  readonly store: EmbeddedStore;
+  /** What happened, for the report of a failure. */
+  readonly diary: string[] = [];
+  onStart: (start: Start) => void = () => {};
+  readonly #fleetSize: number;
+  readonly #bus = this.broker.connect();
+  readonly #inboxes = new Map<string, Map<string, Uint8Array>>();
+  readonly #storeOptions = {
+    nowMs: () => this.nowMs(),
+    newUid: () => `00000000-0000-4000-8000-${String(++this.#uids).padStart(12, "0")}`,
+  };
+  #uids = 0;
+  #restoredAtMs: number | undefined;
+
+  constructor(fleetSize: number) {
+    this.#fleetSize = fleetSize;
+    this.#createBuckets();
+    this.store = new EmbeddedStore(new MemoryBucket(this.#bus, BUCKETS.resources), this.#storeOptions);
+  }
+
+  nowMs(): number {
+    return this.clock.nowMs();
+  }
+
+  note(text: string): void {
+    this.diary.push(`${new Date(this.nowMs()).toISOString().slice(11, 19)} ${text}`);
+  }
+
+  inbox(bucket: BucketName, deviceId: string): ReadonlyMap<string, Uint8Array> {
+    return this.#inboxes.get(`${bucket} ${deviceId}`) ?? NO_MAIL;
+  }
+
+  publish(bucket: BucketName, key: string, value: Uint8Array | null): void {
+    this.broker.stream(bucket)?.write(key, value ?? new Uint8Array(), null, value === null);
+  }
+
+  /** Enrolls a device in the group `edge`, and switches it on. */
+  async add(id: string, traits: Traits, labels: Record<string, string> = {}): Promise<Machine> {
+    await this.store.create("Device", { name: id, labels, spec: { groups: ["edge"] } });
+    const machine = new Machine(id, traits, this, this.machines.size * TICK_S * 1_000 % HEARTBEAT_INTERVAL_MS);
+    this.machines.set(id, machine);
+    return machine;
+  }
+
+  async startOperator(faults: OperatorFaults = {}): Promise<void> {
+    const { broker, clock } = this;
+    const timings = { bounds: BOUNDS, statusWriteIntervalMs: STATUS_WRITE_INTERVAL_MS };
+    const setting = { broker, clock, fleetSize: this.#fleetSize, storeOptions: this.#storeOptions, ...timings };
+    this.operators.add(await startOperator(setting, faults));
+  }
+
+  async stopOperators(which: "all" | "dead" = "all"): Promise<void> {
+    for (const operator of this.operators) {
+      if (which === "dead" && !operator.bus.isDead) continue;
+      this.operators.delete(operator);
+      await operator.stop();
+    }
+  }
+
+  async tick(): Promise<void> {
+    await this.clock.advance(TICK_S * 1_000);
+    for (const machine of this.machines.values()) machine.tick();
+    await settle();
+  }
+
+  /** @param input What `-f -` reads */
+  async fleetctl(line: string, input: readonly Manifest[] = []) {
+    const access = busFleet(this.#bus, this.store, () => this.nowMs(), this.#bus.space);
+    const text = input.map((manifest) => JSON.stringify({ apiVersion: API_VERSION, ...manifest })).join("\n---\n");
+    return await runLine(await MemoryFleet.open(), line, {
+      openFleet: () => Promise.resolve({ ...access, close: () => Promise.resolve() }),
+      readInput: () => Promise.resolve(new TextEncoder().encode(text)),
+    });
+  }
+
+  /** Runs a command that must succeed. @returns its output */
+  async command(line: string, input: readonly Manifest[] = []): Promise<string> {
+    const { code, out, err } = await this.fleetctl(line, input);
+    this.note(`fleetctl ${line} ${input.length === 1 ? abridged(input[0]?.spec) : ""}`);
+    assertEquals(code, 0, `fleetctl ${line}: ${out}${err}`);
+    return out;
+  }
+
+  resource(kind: Kind) {
+    return this.store.get(RESOURCES[kind].kind, RESOURCES[kind].name);
+  }
+
+  /** The manifest of the release or deployment, with these members of its spec changed. */
+  async edited(kind: Kind, changes: object): Promise<Manifest[]> {
+    const { spec = { allowedGroups: ["edge"], targetSelector: {} } } = await this.resource(kind) ?? {};
+    return [{ kind: RESOURCES[kind].kind, metadata: { name: RESOURCES[kind].name }, spec: { ...spec, ...changes } }];
+  }
+
+  /** What `fleetctl nats backup` saves and a restore brings back: neither heartbeats nor what devices act on. */
+  backUp(): Backup {
+    const saved = BUCKET_SPECS.filter(({ name, storage }) => storage === "file" && !isFollowed(name));
+    return new Map(saved.map(({ name }) => [name, this.broker.stream(name)?.matching(">") ?? []]));
+  }
+
+  /** Leaves the fleet without an operator, as a restore does until `fleetctl nats resume`. */
+  async restore(backup: Backup): Promise<void> {
+    await this.stopOperators();
+    for (const { name } of BUCKET_SPECS) this.broker.deleteBucket(name);
+    this.#createBuckets();
+    for (const [name, entries] of backup) {
+      const stream = this.broker.stream(name);
+      for (const { deleted, key, receivedAtMs, revision, value } of entries) {
+        this.#restoredAtMs = receivedAtMs;
+        // An entry keeps its revision and its time.
+        while (stream && stream.lastRevision < revision) stream.write(key, value, null, deleted);
+      }
+    }
+    this.#restoredAtMs = undefined;
+    for (const machine of this.machines.values()) machine.onBrokerRestored();
+  }
+
+  #createBuckets(): void {
+    this.#inboxes.clear();
+    for (const spec of BUCKET_SPECS) {
+      this.broker.createBucket(spec, this.#fleetSize);
+      if (!isFollowed(spec.name)) continue;
+      this.broker.stream(spec.name)?.listen({ onEnd() {}, onEntry: (entry) => this.#deliver(spec.name, entry) });
+    }
+  }
+
+  #deliver(bucket: BucketName, { deleted, key, value }: BusEntry): void {
+    const [id = ""] = key.split(".");
+    const inbox = this.#inboxes.get(`${bucket} ${id}`) ?? new Map();
+    this.#inboxes.set(`${bucket} ${id}`, inbox);
+    if (deleted) inbox.delete(key);
+    else inbox.set(key, value);
+    const machine = this.machines.get(id);
+    if (machine !== undefined) machine.hasMail = true;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stopOperators();
+  }
+}
+
+function abridged(spec: object | undefined): string {
+  return JSON.stringify(spec, (key, value) => key === "artifacts" ? undefined : value);
+}
