@@ -14,6 +14,7 @@ import { judgeCanary, type Target } from "./canaries.ts";
 
 /** How many times as large as the wave before it a wave is. */
 const GROWTH = 10;
+const UNKNOWN_ARCHITECTURE = "unknown";
 /** A wave widens without waiting for one in this many of its devices. Some are always slow. */
 const SLOW_ONE_IN = 5;
 /** It widens although one in this many has been unlucky. If the change is to blame, the brake acts sooner. */
@@ -41,7 +42,7 @@ export interface WaveFacts {
 
 /** A cohort's name begins with its architecture. */
 export function cohortName(arch: string | undefined, form?: string): string {
-  return [arch ?? "unknown", ...form === undefined ? [] : [form]].join(" ");
+  return [arch ?? UNKNOWN_ARCHITECTURE, ...form === undefined ? [] : [form]].join(" ");
 }
 
 export function newCohort(name: string): Cohort {
@@ -120,11 +121,16 @@ export function excuseUnlucky(cohorts: readonly Cohort[], facts: WaveFacts): Coh
   return cohorts.map((cohort) => ({ ...cohort, excused: unluckyOf(cohort, facts).length }));
 }
 
-/** The cohorts whose places count against this one's size, including itself. */
+/**
+ * The cohorts whose places count against this one's size, including itself. A device that has never reported may turn
+ * out to have any architecture.
+ */
 function sharing(cohort: Cohort, all: readonly Cohort[]): Cohort[] {
   const architecture = ({ name }: Cohort) => name.split(" ")[0];
   if (cohort.wave > 1) return [cohort];
-  return all.filter((other) => other.wave === 1 && architecture(other) === architecture(cohort));
+  const mayBeAlike = (other: Cohort) =>
+    architecture(other) === architecture(cohort) || [cohort, other].map(architecture).includes(UNKNOWN_ARCHITECTURE);
+  return all.filter((other) => other.wave === 1 && mayBeAlike(other));
 }
 
 function roomIn(cohort: Cohort, all: readonly Cohort[]): number {

@@ -243,3 +243,13 @@ for (const isChanged of [false, true]) {
     assertEquals(world.pasts, { "a": 3, "a missing": 1 });
   });
 }
+
+test("a device that has never reported gets no change beside a full first wave", async (world) => {
+  await start(world, 14);
+  await world.deploy({ ...image("crash"), soakSeconds: 25 });
+  await world.run(4);
+  await world.store.create("Device", { name: "enrolled", labels: {}, spec: { groups: ["edge"] } });
+  await world.run(4);
+  const entries = await documents(world, BUCKETS.desiredState, "enrolled.>");
+  assertEquals(entries.flatMap(({ podmanV0 }) => podmanV0 ?? []), [image("a").podmanV0]);
+});

@@ -75,7 +75,12 @@ export class Story implements AsyncDisposable {
     const symptom = this.#pick(["unavailable", "neverStarts", "crashes", "crashes", "silences", "silences"] as const);
     const afterS = symptom === "crashes" || symptom === "silences" ? this.#pick([10, 25, 40, 90]) : 0;
     // A container does not depend on how the agent was built.
-    const only = this.#pick<Partial<Build>>([{}, {}, { arch: "aarch64" }, kind === "release" ? { form: "script" } : {}]);
+    const only = this.#pick<Partial<Build>>([
+      {},
+      {},
+      { arch: "aarch64" },
+      kind === "release" ? { form: "script" } : {},
+    ]);
     return { symptom, afterS, only };
   }
 
