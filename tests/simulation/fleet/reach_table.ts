@@ -64,9 +64,13 @@ async function reach(world: World, kind: Kind, flaw: Flaw, soakSeconds: number |
   return reached.size;
 }
 
+function print(line: string): void {
+  Deno.stdout.writeSync(new TextEncoder().encode(`${line}\n`));
+}
+
 const [devices = "10000", only, rows] = Deno.args;
 for (const kind of KINDS.filter((kind) => kind === (only ?? kind))) {
-  console.log(`\n| A ${kind} that | ${SOAKS_S.map((soakS) => `soakSeconds: ${soakS ?? "default"}`).join(" | ")} |`);
+  print(`\n| A ${kind} that | ${SOAKS_S.map((soakS) => `soakSeconds: ${soakS ?? "default"}`).join(" | ")} |`);
   let world: World | undefined;
   for (const [title, flaw] of CHANGES.filter((_, index) => rows?.includes(String(index + 1)) ?? true)) {
     const counts = [];
@@ -76,7 +80,7 @@ for (const kind of KINDS.filter((kind) => kind === (only ?? kind))) {
       counts.unshift(await reach(world, kind, flaw, soakS));
       if (counts[0] === world.machines.size) world = void await world.stopOperators();
     }
-    console.log(`| ${title} | ${counts.map((count) => count.toLocaleString("en")).join(" | ")} |`);
+    print(`| ${title} | ${counts.map((count) => count.toLocaleString("en")).join(" | ")} |`);
   }
   await world?.stopOperators();
 }
