@@ -225,10 +225,16 @@ export class Story implements AsyncDisposable {
     await this.#replaceOperators(operators);
   }
 
-  /** Takes a bad change back, or replaces it with a good one. */
+  /** Takes a bad change back, or replaces it with a good one, perhaps after deleting it. */
   async #mend(kind: Kind): Promise<void> {
-    if (this.#chance(0.3)) return await this.#change(kind, undefined);
     const { name } = RESOURCES[kind];
+    if (this.#chance(0.3)) {
+      if (kind === "deployment" && this.#chance(0.5)) {
+        await this.#command(`delete deployment ${name} --yes`);
+        await this.#run(90);
+      }
+      return await this.#change(kind, undefined);
+    }
     if (this.#chance(0.3)) await this.#command(`${kind} pause ${name}`);
     await this.#command(`${kind} undo ${name}`);
     assertEquals(this.#referee.wishes[kind]?.content, this.#lastGood[kind], "undo went to the wrong content");
