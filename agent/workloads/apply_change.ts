@@ -51,6 +51,8 @@ export interface ChangeOptions extends ApplyOptions {
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
   /** Undoes a switch whose new containers have not started yet or are waiting for a health check. */
+  readonly cancelled: AbortSignal;
+  /** Aborts when the loop ends. It undoes such a switch too, or leaves it to the next loop. */
   readonly signal: AbortSignal;
 }
 
@@ -102,10 +104,16 @@ async function switchWorkload(
   const isRecorded = await options.begin();
   const isRemoved = (one: Outgoing) =>
     one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
+  // Undoing it would start the old program on data that may be half migrated, or bring back one that keeps crashing.
+  const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
+  const outlivesLoop = mustGoOn && isRecorded &&
+    change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
+  const undone = outlivesLoop ? options.cancelled : AbortSignal.any([options.cancelled, options.signal]);
   const created = new Map<Incoming, string>();
   let outcome: Applied = { kind: "closed" };
   try {
-    if (await tryOut(change, isRemoved, created, options)) outcome = { kind: "done" };
+    if (await tryOut(change, isRemoved, created, undone, options)) outcome = { kind: "done" };
+    else if (!undone.aborted) return outcome;
   } catch (error) {
     if (!(error instanceof StepFailure)) throw error;
     const { key, problem } = error;
@@ -160,29 +168,30 @@ function list({ deviceId, engine }: ChangeOptions): Promise<EngineContainer[]> {
  * Stops all old containers before it starts a new one, so that ports and volumes can move between them.
  *
  * @param created Receives the IDs of the new containers
- * @returns false if the signal aborted
+ * @returns false if it is to be undone, or the loop has ended before a health check had a result
  */
 async function tryOut(
   { hasTrial, incoming, outgoing }: ChangePlan,
   isRemoved: (one: Outgoing) => boolean,
   created: Map<Incoming, string>,
+  undone: AbortSignal,
   options: ChangeOptions,
 ): Promise<boolean> {
-  const { engine, onProgress, signal } = options;
+  const { engine, onProgress } = options;
   for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
   await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
   for (const { container, key } of outgoing.filter(isRemoved)) {
-    if (signal.aborted) return false;
+    if (undone.aborted) return false;
     await blaming(key, () => remove(container, options));
   }
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
-    if (signal.aborted) return false;
+    if (undone.aborted) return false;
     created.set(slot, await blaming(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
   }
   if (!hasTrial || incoming.length === 0) return true;
   for (const [slot, id] of created) {
-    if (signal.aborted) return false;
+    if (undone.aborted) return false;
     onProgress();
     if (slot.started === undefined) await blaming(slot.key, () => during("start", () => engine.start(id)));
   }
@@ -210,11 +219,12 @@ async function remove(container: EngineContainer, options: ApplyOptions): Promis
 /**
  * Waits until each new container has run for `provenMs` and passed its health check, if any, or has completed its job.
  *
- * @returns false if the signal aborted before a health check had a result
+ * @returns false if a signal aborted before a health check had a result
  * @throws {StepFailure} if a container fails
  */
 async function areProven(created: ReadonlyMap<Incoming, string>, options: ChangeOptions): Promise<boolean> {
-  const { clock, onProgress, provenMs, signal } = options;
+  const { clock, onProgress, provenMs } = options;
+  const signal = AbortSignal.any([options.cancelled, options.signal]);
   const sinceMs = clock.monotonicMs();
   let first: EngineContainer[] | undefined;
   while (true) {

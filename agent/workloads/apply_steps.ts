@@ -42,7 +42,7 @@ export type Applied =
   | { readonly kind: "done" }
   /** An image is being pulled. */
   | { readonly kind: "waiting" }
-  /** The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone. */
+  /** The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next loop. */
   | { readonly kind: "closed" }
   /** A new container failed, and the old workload is running again unless it failed too. */
   | Failure & { readonly kind: "rolled-back"; readonly isDown?: true }

@@ -14,7 +14,7 @@ import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../podman/port.ts";
 import { labelsOf, ownershipOf, podmanName } from "./container_labels.ts";
 import { type EndedJob, endedJob, KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "./kept_workloads.ts";
-import { type Inspection, slotKey } from "./plan_slots.ts";
+import { type Inspection, slotKey, type SlotPlan } from "./plan_slots.ts";
 
 export class ContainerSurvey {
   readonly #engine: Pick<ContainerEngine, "imageId" | "inspect">;
@@ -149,9 +149,14 @@ export class ContainerSurvey {
     return [...this.#volumes.get(key) ?? []].map(([target, name]) => ({ name, target }));
   }
 
-  /** Forgets the volumes and jobs of all other slots. */
-  keep(keys: ReadonlySet<string>): void {
-    for (const key of this.#volumes.keys()) if (!keys.has(key)) this.#volumes.delete(key);
+  /** Forgets the jobs of all other slots, and the volumes of all other deployments: an undo may bring back any slot. */
+  keep(slots: readonly SlotPlan[]): void {
+    const keys = new Set(slots.map(({ key }) => key));
+    const prefixes = [...new Set(slots.map(({ owner }) => slotKey(owner.deploymentId, "")))];
+    // Those in use must always fit in the file.
+    const hasRoom = this.volumes.length < KEPT_VOLUMES_MAX / 2;
+    const mayReturn = (key: string) => hasRoom && prefixes.some((prefix) => key.startsWith(prefix));
+    for (const key of this.#volumes.keys()) if (!keys.has(key) && !mayReturn(key)) this.#volumes.delete(key);
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);
   }
 

@@ -14,12 +14,13 @@ import { abandoned, begun, committed, type Observation, observed } from "./deplo
 import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
-import { type ChangePlan, slotsAfter } from "./plan_change.ts";
+import { type ChangePlan, slotsAfter, wantsFreedPort } from "./plan_change.ts";
 import { type ContainerPlan, isRemoved, type Problem } from "./plan_containers.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
+import type { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 
-/** Interval between checks of a workload that may still be taken back, in ms. Each check sees one restart at most. */
+/** Interval between checks of a workload that may still be taken back, in ms. Each check sees one crash at most. */
 const WATCH_LOOK_MS = 10_000;
 
 interface DeploymentChangesOptions {
@@ -93,18 +94,19 @@ export class DeploymentChanges {
     held: HeldState,
     plan: ContainerPlan,
     trials: ReadonlyMap<string, Trial>,
-    restartsOf: (slot: SlotPlan) => number,
+    restarts: Restarts,
   ): boolean {
     const { clock, log } = this.#options;
     const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
     for (const [id, { cancel, change }] of trials) {
-      if (isRemoved(held, id) || (plan.deployments.get(id)?.revision ?? change.revision) !== change.revision) cancel();
+      const { record, revision = change.revision } = plan.deployments.get(id) ?? {};
+      if (isRemoved(held, id) || revision !== change.revision && record?.switching?.next === undefined) cancel();
     }
     for (const id of this.#records.keys()) if (!plan.deployments.has(id) && !trials.has(id)) this.#records.delete(id);
     let isTakenBack = false;
     for (const [id, { record }] of plan.deployments) {
       if (trials.has(id)) continue;
-      const next = observed(record, observationOf(slots.get(id) ?? [], restartsOf), clock.monotonicMs());
+      const next = observed(record, observationOf(slots.get(id) ?? [], restarts), clock.monotonicMs());
       this.#records.set(id, next);
       if (next.takenBack === record.takenBack) continue;
       isTakenBack = true;
@@ -117,14 +119,20 @@ export class DeploymentChanges {
 
   isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    const waits = (slot: SlotPlan) => this.attempts.waits(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs);
+    const waits = (slot: SlotPlan) =>
+      this.attempts.waits(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) || this.awaitsPort(slot);
     return isResumed || !isBlocked && !slots.some(waits);
+  }
+
+  /** Whether a slot would take a port that another deployment needs if its trial fails. */
+  awaitsPort(slot: SlotPlan): boolean {
+    return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
   }
 
   /** @returns null if its trial continues in the background */
   async apply(
     change: ChangePlan,
-    options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted">,
+    options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
   ): Promise<Applied | null> {
     const { clock, onEnd } = this.#options;
     const { deploymentId, outgoing, workload } = change;
@@ -145,7 +153,7 @@ export class DeploymentChanges {
         await this.#update(deploymentId, abandoned);
       },
       onStarted: () => started.resolve(null),
-      signal: AbortSignal.any([options.signal, cancelling.signal]),
+      cancelled: cancelling.signal,
     }).then((applied) => {
       if (!isRemembered || applied.kind === "rolled-back" && applied.isDown) this.#remember(change, applied);
       return applied;
@@ -208,15 +216,16 @@ export class DeploymentChanges {
     const changing = new Set([...changes.values()].flatMap(({ slots }) => slots));
     const slots = slotsAfter(plan.slots, [...changes.values()].filter(({ isGoingBack }) => !isGoingBack))
       .filter(({ owner: { deploymentId } }) => held.entries.has(deploymentId) || isRemoved(held, deploymentId));
-    const replaced = new Map(
-      plan.slots.map((slot) => [slot.key, slot]),
-    );
+    const replaced = new Map(plan.slots.map((slot) => [slot.key, slot]));
     const failureOf = (slot: SlotPlan) => {
-      const trial = trials.get(slot.owner.deploymentId);
+      const { deploymentId } = slot.owner;
+      const [change, trial] = [changes.get(deploymentId), trials.get(deploymentId)];
+      // The failure of an earlier change must not count against the one that waits for it.
+      if (change?.revision !== plan.deployments.get(deploymentId)?.revision) return null;
       if (trial !== undefined) return trial.failures.get(slot.key) ?? null;
       const old = replaced.get(slot.key);
       const [ofNew, ofOld] = [this.attempts.failureOf(slot), old ? serving.failureOf(old) : null];
-      if (ofNew === null) return changes.get(slot.owner.deploymentId)?.isBlocked ? ofOld : null;
+      if (ofNew === null) return change?.isBlocked ? ofOld : null;
       if (ofOld?.reason !== "StartFailed") return ofNew;
       return {
         ...ofNew,
@@ -259,18 +268,18 @@ export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial
   return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
 }
 
-function observationOf(slots: readonly SlotPlan[], restartsOf: (slot: SlotPlan) => number): Observation {
+function observationOf(slots: readonly SlotPlan[], restarts: Restarts): Observation {
   const present = slots.flatMap((slot) =>
     slot.state.kind === "present" && slot.wanted
-      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container }]
+      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
       : []
   );
   const isSettled = present.length === slots.length && slots.every(({ steps }) => steps.length === 0);
-  const isIll = slots.some((slot) => restartsOf(slot) > 0) ||
+  const isIll = slots.some((slot) => restarts.recentOf(slot) > 0) ||
     present.some(({ container, wanted }) =>
       hasEnded(container, wanted) ? !hasSucceeded(container) : wanted.healthCheck && container.health === "unhealthy"
     );
-  const isWell = isSettled && slots.length > 0 &&
+  const isWell = isSettled && slots.length > 0 && !slots.some((slot) => restarts.isInDoubt(slot)) &&
     present.every(({ container, wanted }) =>
       container.phase === "running" ? !wanted.healthCheck || container.health === "healthy" : hasSucceeded(container)
     );

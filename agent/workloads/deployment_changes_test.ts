@@ -1,97 +1,34 @@
-/** A deployment changes as a whole or not at all, and one that keeps crashing is taken back. */
+/** A deployment changes as a whole or not at all. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import {
+  app,
+  crash,
+  deploy,
+  desire,
+  idOf,
+  imageOf,
+  NEW,
+  NEW_RUNS,
+  OLD,
+  OLD_RUNS,
+  reboot,
+  runs,
+  storyTest,
+  until,
+  view,
+  volume,
+  withOld,
+} from "../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../testing/agent/workload_world.ts";
-import { containerOf, entryOf } from "../../testing/samples/workload_samples.ts";
+import { entryOf } from "../../testing/samples/workload_samples.ts";
 import { DRAIN_MUTATION_TIMEOUT_MS } from "../config.ts";
-import { LABELS } from "./container_labels.ts";
-import { WATCH_MS } from "./deployment_record.ts";
-import { type HeldEntry, NOTHING_HELD } from "./desired_state.ts";
-import { keptWorkloads } from "./kept_workloads.ts";
 
-const imageOf = (tag: string) => `registry.example/app:${tag}`;
-
-function app(name: string, tag: string, hostPort?: number, more: Partial<WorkloadContainer> = {}): WorkloadContainer {
-  return containerOf(name, { image: imageOf(tag), ports: hostPort ? [{ containerPort: 80, hostPort }] : [], ...more });
-}
-
-/** The change swaps two ports, renames a container that has a third, and leaves one alone. */
-const OLD = [app("api", "1", 81), app("ui", "2", 82), app("cache", "3", 83), app("db", "4")];
-const NEW = [app("api", "5", 82), app("ui", "6", 81), app("store", "7", 83), app("db", "4")];
-const OLD_RUNS = ["api 1", "cache 3", "db 4", "ui 2"];
-const NEW_RUNS = ["api 5", "db 4", "store 7", "ui 6"];
-
-const view = (world: WorkloadWorld) => world.life.view("web-1");
-const tagOf = (imageId: string) => imageId.split(":").at(-1);
-const runs = ({ engine }: WorkloadWorld) =>
-  engine.all.filter(({ phase }) => phase === "running")
-    .map(({ imageId, labels }) => `${labels[LABELS.container]} ${tagOf(imageId)}`).sort();
-
-function desire(world: WorkloadWorld, containers: WorkloadContainer[], more: Partial<HeldEntry> = {}): void {
-  const generation = ([...world.held.entries.values()][0]?.generation ?? 0) + 1;
-  world.desire([{ ...entryOf(1, containers, generation), ...more }]);
-}
-
-async function until(world: WorkloadWorld, state: string, limitMs = 60_000): Promise<void> {
-  await world.clock.advance(250);
-  await world.until(state, () => [view(world)?.phase, view(world)?.reason].includes(state as never), limitMs);
-}
-
-async function deploy(...parts: Parameters<typeof desire>): Promise<void> {
-  desire(...parts);
-  await until(parts[0], "ready");
-}
-
-function publish({ engine }: WorkloadWorld): void {
-  for (const image of [..."12345678"].map(imageOf)) {
-    engine.registry.set(image, "image");
-    engine.declared.set(image, ["/anonymous"]);
-  }
-}
-
-/** Runs a story on a device that has `OLD`. No story may lose a volume, or save what the next agent cannot read. */
-function withOld(story: (world: WorkloadWorld) => Promise<void>, old = OLD): Promise<void> {
-  return WorkloadWorld.use(async (world) => {
-    publish(world);
-    world.engine.secrets.add("key");
-    world.begin();
-    await deploy(world, old);
-    const volumesOf = (name: string) => world.engine.volumesOf(world.engine.named(`web-1.${name}`)?.id ?? "");
-    const before = old.map(({ name }) => [name, volumesOf(name)] as const);
-    await story(world);
-    for (const [name, volumes] of before) {
-      assert(volumes.every((volume) => world.engine.volumes.has(volume.name)), `the volume of ${name} is gone`);
-      if (world.engine.named(`web-1.${name}`)) assertEquals(volumesOf(name), volumes);
-    }
-    assertEquals(keptWorkloads(world.kept, ""), world.kept);
-  });
-}
-
-function storyTest(name: string, story: (world: WorkloadWorld) => Promise<void>, old = OLD): void {
-  Deno.test(name, () => withOld(story, old));
-}
-
-/** Restarts the running containers of an image every 20 s. */
-async function crash(world: WorkloadWorld, tag: string, times = 4): Promise<void> {
-  for (let round = 0; round < times; round++) {
-    for (const { id, imageId, phase } of world.engine.all) {
-      if (phase === "running" && tagOf(imageId) === tag) world.engine.restart(id);
-    }
-    await world.clock.advance(20_000);
-  }
-}
+const SLOW = { healthCheck: { command: ["/check"], startPeriodSeconds: 1_800 } };
 
 function assertOneWorkload(world: WorkloadWorld, what: string): void {
   const isOf = (all: string[]) => runs(world).every((one) => all.includes(one));
   assert(isOf(OLD_RUNS) || isOf(NEW_RUNS), `${what}: ${runs(world)}`);
-}
-
-/** Cuts the power and boots. The next agent has no network. */
-function reboot(world: WorkloadWorld): void {
-  world.forsake();
-  world.engine.powerCut();
-  world.engine.boot();
-  world.held = NOTHING_HELD;
 }
 
 storyTest("a change swaps ports and renames a container, and does not touch an unchanged one", async (world) => {
@@ -142,7 +79,7 @@ storyTest("a failed change is reported only once the old workload runs again", a
 });
 
 storyTest("an undo does not wait for the health check of the change", async (world) => {
-  desire(world, [...NEW, app("slow", "8", 0, { healthCheck: { command: ["/check"], startPeriodSeconds: 1_800 } })]);
+  desire(world, [...NEW, app("slow", "8", 0, SLOW)]);
   await world.clock.advance(30_000);
   desire(world, OLD);
   await until(world, "ready", 1_000);
@@ -168,95 +105,83 @@ storyTest("a failed change restores all on a disk that is too full for its recor
   assertEquals([runs(world), world.engine.all.map(({ id }) => id)], [OLD_RUNS, ids]);
 });
 
-storyTest("a workload that keeps crashing is taken back without a registry, once for each revision", async (world) => {
-  await deploy(world, NEW);
-  world.engine.registry.clear();
-  await crash(world, "6");
-  await until(world, "RolledBack");
-  assertEquals([runs(world), view(world)?.generation], [OLD_RUNS, 2]);
-  assertEquals(view(world)?.error, "ui: kept crashing after the change; rolled back to the previous workload");
-  const containers = world.engine.all;
-  await world.end();
+const MIGRATING = [app("api", "5", 0, { ...SLOW, ...volume(false) })];
+
+/** Begins a change that waits for its health check. From then on no old container may start. */
+async function beginSlowly(world: WorkloadWorld, containers: WorkloadContainer[]): Promise<() => Promise<void>> {
+  desire(world, containers);
+  await world.clock.advance(30_000);
+  const [id, calls] = [idOf(world, "api_next"), world.engine.calls.length];
+  return async () => {
+    await world.clock.advance(30_000);
+    world.engine.check(id);
+    await until(world, "ready");
+    assert(!world.engine.calls.slice(calls).includes("start web-1.api"), "the old program was started");
+  };
+}
+
+storyTest("a drain leaves a trial that may be migrating data to the next agent", async (world) => {
+  const pass = await beginSlowly(world, MIGRATING);
+  world.life.end();
+  await world.clock.advanceUntil(world.life.ended, 1_000);
   world.begin();
-  desire(world, NEW);
-  await world.clock.advance(2 * 3_600_000);
-  assertEquals([world.engine.all, view(world)?.reason], [containers, "RolledBack"]);
-  publish(world);
-  await deploy(world, NEW, { revision: 2 });
-  assertEquals(runs(world), NEW_RUNS);
-  await crash(world, "6");
-  await until(world, "RolledBack");
-  const restored = world.engine.all;
-  await deploy(world, OLD);
-  assertEquals(world.engine.all, restored);
+  await pass();
+  assertEquals(runs(world), ["api 5"]);
 });
 
-storyTest("a workload is taken back after a reboot without any network", async (world) => {
-  await deploy(world, NEW);
+storyTest("a trial that goes on after a power cut is not undone when NATS comes back", async (world) => {
+  const pass = await beginSlowly(world, [app("api", "5", 0, SLOW)]);
   const { held } = world;
+  // The agent dies in its next call.
+  world.engine.before = () => new Promise(() => {});
+  await world.clock.advance(10_000);
+  world.engine.before = () => {};
   reboot(world);
-  world.engine.registry.clear();
   world.begin();
-  await crash(world, "4");
-  assertEquals([runs(world), world.life.views], [OLD_RUNS, []]);
-  world.desire([...held.entries.values()]);
-  await until(world, "RolledBack");
+  await world.clock.advance(10_000);
+  await world.end();
+  world.held = held;
+  world.begin();
+  await pass();
 });
 
-storyTest("a fix that crashes too goes back to the last healthy workload", async (world) => {
-  await deploy(world, NEW);
-  await crash(world, "6", 1);
-  await deploy(world, [app("api", "8")]);
-  await crash(world, "8");
-  await until(world, "RolledBack");
+storyTest("a further change waits for a trial that may be migrating data", async (world) => {
+  const pass = await beginSlowly(world, MIGRATING);
+  desire(world, [app("api", "8", 0, volume(false))]);
+  await pass();
+  assertEquals(runs(world), ["api 8"]);
+});
+
+storyTest("an undo does not wait for a trial that may be migrating data", async (world) => {
+  await beginSlowly(world, MIGRATING);
+  desire(world, OLD);
+  await until(world, "ready", 1_000);
   assertEquals(runs(world), OLD_RUNS);
 });
 
-storyTest("a crashing workload stays if the previous one no longer starts", async (world) => {
-  await deploy(world, NEW);
-  world.engine.broken.set("web-1.cache_next", "no such path");
-  await crash(world, "6");
-  assertEquals([runs(world), view(world)?.reason], [NEW_RUNS, "ContainerRestarts"]);
-  assertStringIncludes(view(world)?.error ?? "", "cannot go back");
-  await until(world, "ready", 2 * WATCH_MS);
-});
-
-storyTest("all images of the previous workload stay for an undo", async (world) => {
-  await deploy(world, NEW);
-  await world.clock.advance(2 * WATCH_MS);
-  world.engine.registry.clear();
-  await deploy(world, OLD);
-});
-
-const volume = (readOnly: boolean) => ({
-  volumes: [{ type: "named" as const, source: "data", target: "/data", readOnly }],
-});
-const CRASHES: readonly [string, boolean, (world: WorkloadWorld) => Promise<void>][] = [
-  ["it writes to a volume", false, (world) => deploy(world, [app("api", "5", 0, volume(false))])],
-  [
-    "it writes to a volume and opts in",
-    true,
-    (world) => deploy(world, [app("api", "5", 0, volume(false))], { rollBack: true }),
-  ],
-  ["it only reads a volume", true, (world) => deploy(world, [app("api", "5", 0, volume(true))])],
-  ["it opts out", false, (world) => deploy(world, NEW, { rollBack: false })],
-  ["it opts out afterwards", false, (world) => deploy(world, NEW).then(() => deploy(world, NEW, { rollBack: false }))],
-  ["its ten minutes are over", false, (world) => deploy(world, NEW).then(() => world.clock.advance(WATCH_MS))],
-  ["the previous one crashed too", false, (world) => crash(world, "1", 6).then(() => deploy(world, NEW))],
-];
-for (const [condition, isTakenBack, change] of CRASHES) {
-  storyTest(`a crashing workload ${isTakenBack ? "is taken back" : "stays"} if ${condition}`, async (world) => {
-    await change(world);
-    await crash(world, "5", 8);
-    assertEquals(view(world)?.reason, isTakenBack ? "RolledBack" : "ContainerRestarts");
-    assertEquals(runs(world).includes("api 1"), isTakenBack);
-  });
+for (const isNew of [true, false]) {
+  storyTest(
+    `${isNew ? "a new" : "another"} deployment does not take a port that a trial may need back`,
+    async (world) => {
+      if (!isNew) world.desire([entryOf(1, OLD), entryOf(2, [app("side", "8")])]);
+      await world.clock.advance(10_000);
+      world.desire([entryOf(1, [app("api", "5", 0, SLOW)], 2), entryOf(2, [app("side", "8", 83)], 2)]);
+      await world.clock.advance(120_000);
+      world.engine.exit(idOf(world, "api_next"), 1);
+      await world.clock.advance(20_000);
+      assertEquals(runs(world).filter((one) => one !== "side 8"), OLD_RUNS);
+    },
+  );
 }
 
 /** Each begins a change, and says how it must end. */
 const CHANGES: Readonly<Record<string, (world: WorkloadWorld) => Promise<readonly [string, string[]]>>> = {
   "a change that succeeds"(world) {
     desire(world, NEW);
+    return Promise.resolve(["ready", NEW_RUNS]);
+  },
+  "a change that may migrate data"(world) {
+    desire(world, NEW, { rollBack: false });
     return Promise.resolve(["ready", NEW_RUNS]);
   },
   "a change that fails"(world) {

@@ -18,8 +18,8 @@ import { type DeploymentRecord, STOPPED_MAX, type Workload } from "./kept_worklo
 
 /** How long after a change a workload that keeps crashing is taken back, in ms. */
 export const WATCH_MS = 10 * 60_000;
-/** How many restarts of one container within that time take it back. */
-const WATCH_RESTARTS_MAX = 3;
+/** How many crashes of one container within that time take it back. */
+const WATCH_CRASHES_MAX = 3;
 
 /** One of the agent's containers. */
 export interface Owned {
@@ -69,9 +69,14 @@ function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
  * @param desired Undefined while the desired state is unknown; only what the device has begun by itself continues then
  */
 export function aimOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
-  if (record.takenBack !== undefined) return isGoingBack(record) ? record.previous : undefined;
-  if (desired === undefined) return record.switching?.next;
-  return record.current !== undefined && sameContainers(record.current, desired) ? undefined : desired;
+  const { current, previous, switching, takenBack } = record;
+  if (takenBack !== undefined) return isGoingBack(record) ? previous : undefined;
+  const next = switching?.next;
+  if (desired === undefined) return next;
+  if (current === undefined) return desired;
+  if (sameContainers(current, desired)) return undefined;
+  // A further change waits for a trial that may be migrating data. Cutting it short would start the old program.
+  return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
 }
 
 /** Brings a record in line with the desired workload and with the containers, which an older agent may have changed. */
@@ -151,7 +156,8 @@ export function committed(record: DeploymentRecord, next: Workload, nowMs: numbe
 
 /** What a pass has seen of the workload in service. */
 export interface Observation {
-  readonly containers: readonly Owned[];
+  /** `failedRunS` is the start time of a run that failed, though Podman did not restart it. */
+  readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
   /** Undefined while it is neither, such as just after a boot. */
   readonly isHealthy: boolean | undefined;
   /** Whether its containers, and no others, are in place. */
@@ -169,13 +175,16 @@ export function observed(kept: DeploymentRecord, seen: Observation, nowMs: numbe
   if (nowMs >= watch.endsMs) return defined({ ...record, current, watch: undefined, takenBack: undefined });
   const containers = { ...watch.containers };
   let crashing: string | undefined;
-  for (const { container: { id, startedAtS }, owner: { container: name } } of seen.containers) {
+  for (const { container, failedRunS, owner: { container: name } } of seen.containers) {
+    const { id, startedAtS } = container;
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
-    const hasRestarted = last?.id === id && last.startedAtS !== startedAtS;
-    const restarts = (last?.restarts ?? 0) + Number(hasRestarted);
+    // A boot or a person starts a container anew too, but that resets Podman's count.
+    const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
+      ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
+    const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
     containers[name] = { id, startedAtS, restarts };
-    if (hasRestarted && restarts >= WATCH_RESTARTS_MAX) crashing ??= name;
+    if (hasCrashed && restarts >= WATCH_CRASHES_MAX) crashing ??= name;
   }
   if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
   const error = bounded(`${crashing}: kept crashing after the change`);

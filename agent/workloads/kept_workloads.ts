@@ -87,6 +87,16 @@ export const endedJob = object({
 });
 export type EndedJob = Decoded<typeof endedJob>;
 
+/** A container's restarts when the last agent process ended. Podman forgets its own count at every stop and boot. */
+const keptRestarts = object({
+  id: slotText,
+  total: integer(1),
+  /** Podman's count at that time, and the run that it belongs to. */
+  restarts: integer(0),
+  startedAtS: integer(0),
+});
+export type KeptRestarts = Decoded<typeof keptRestarts>;
+
 const keptWorkload = object({
   /** Its entry's. An agent that does not know it would drop members of the containers. */
   schema: integer(1, DESIRED_ENTRY_SCHEMA_NEWEST),
@@ -169,6 +179,7 @@ export const keptWorkloads = object({
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
   endedJobs: optional(list(endedJob, DEVICE_CONTAINERS_MAX)),
   deployments: optional(deploymentRecords),
+  restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 

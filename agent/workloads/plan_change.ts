@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { containerContent } from "../../contracts/container_content.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
 import type { EngineContainer } from "../podman/port.ts";
 import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
@@ -32,9 +33,10 @@ export interface Outgoing {
   readonly container: EngineContainer;
   /**
    * When it is removed. `first`: it is left from an interrupted switch. `early`: before any new container exists, as a
-   * boot would otherwise start both. `last`: after the trial, as a boot does not start it or it cannot be created again.
+   * boot would otherwise start both. `last`: after the trial, as a boot does not start it. `spared`: after the trial too,
+   * though a boot may start it, as it cannot be created again.
    */
-  readonly removal: "first" | "early" | "last";
+  readonly removal: "first" | "early" | "last" | "spared";
   /** Set if it can only be created again while the secrets that it names exist. */
   readonly rehearsal?: SlotPlan;
 }
@@ -48,6 +50,8 @@ export interface ChangePlan {
   readonly outgoing: readonly Outgoing[];
   /** Every slot that it touches: those of `incoming`, then those that the new workload drops. */
   readonly slots: readonly SlotPlan[];
+  /** The host ports of the old containers, as `80/tcp`. */
+  readonly freedPorts: readonly string[];
   /** Whether it takes back the desired workload. */
   readonly isGoingBack: boolean;
   /** Whether the switch has begun, and was interrupted. */
@@ -102,6 +106,8 @@ export function planChange(
     incoming,
     outgoing: leaving.map((one) => outgoingOf(record, one)),
     slots: [...incoming, ...dropped],
+    freedPorts: (current?.containers ?? []).filter(({ name }) => staying.every(({ owner }) => owner.container !== name))
+      .flatMap(hostPortsOf),
     isGoingBack: takenBack !== undefined,
     isResumed,
     isBlocked: !isResumed && leaving.some((one) => one.container.phase === "other" || !isNamed(one)),
@@ -118,6 +124,15 @@ export function awaitsContainer({ outgoing }: ChangePlan): boolean {
   return outgoing.some(({ container: { phase, state } }) => phase === "other" && state !== "paused");
 }
 
+/** Whether a slot wants a host port that a change has freed, and needs again if it is undone. */
+export function wantsFreedPort({ wanted }: SlotPlan, { freedPorts }: ChangePlan): boolean {
+  return wanted !== undefined && hostPortsOf(wanted).some((port) => freedPorts.includes(port));
+}
+
+function hostPortsOf(container: WorkloadContainer): string[] {
+  return containerContent(container).ports.map(({ hostPort, protocol }) => `${hostPort}/${protocol}`);
+}
+
 /** The slots of a plan, with those of the deployments that are changing in the order of their new workloads. */
 export function slotsAfter(slots: readonly SlotPlan[], changes: readonly ChangePlan[]): SlotPlan[] {
   const after = new Map([...slots, ...changes.flatMap((change) => change.slots)].map((slot) => [slot.key, slot]));
@@ -132,9 +147,8 @@ function outgoingOf({ current }: DeploymentRecord, own: Own): Outgoing {
   const key = slotKey(owner.deploymentId, owner.container);
   if (!isNamed(own)) return { key, container, removal: "first" };
   const wanted = current !== undefined && belongsTo(current, own) ? containerOf(current, owner) : undefined;
-  if (wanted === undefined || inspection?.damage || (wanted.restartPolicy ?? "always") !== "always") {
-    return { key, container, removal: "last" };
-  }
+  if ((wanted?.restartPolicy ?? "always") !== "always") return { key, container, removal: "last" };
+  if (wanted === undefined || inspection?.damage) return { key, container, removal: "spared" };
   const rehearsal: SlotPlan = { key, owner, wanted, imageId: container.imageId, state: { kind: "stale" }, steps: [] };
   return { key, container, removal: "early", ...wanted.secrets?.length && { rehearsal } };
 }

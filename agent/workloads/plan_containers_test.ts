@@ -81,7 +81,7 @@ Deno.test("planContainers() leaves an up-to-date container alone, whatever the g
 
 Deno.test("planContainers() removes an old container early only if a boot would start it and it can be recreated", () => {
   assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), RUNNING), ["change +app -web-1.app early"]);
-  assertEquals(steps(heldOf([WEB_2]), RUNNING), ["change +app -web-1.app last"]);
+  assertEquals(steps(heldOf([WEB_2]), RUNNING), ["change +app -web-1.app spared"]);
   const manual = containerOf("app", { restartPolicy: "unless-stopped" });
   const entry = entryOf(1, [manual]);
   assertEquals(stepsAfter(entry, {}, heldOf([WEB_2]), madeFrom(entry, manual)), ["change +app -web-1.app last"]);
@@ -102,7 +102,7 @@ Deno.test("planContainers() plans no trial when the old container is a completed
   const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
   const never = madeFrom(WEB, job, { phase: "created", startedAtS: 0 });
-  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app last"]);
+  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app spared"]);
 });
 
 Deno.test("planContainers() resumes an interrupted switch, unless its workload is no longer desired", () => {
@@ -150,7 +150,7 @@ Deno.test("planContainers() first removes the containers that no deployment name
     "pull missing",
     "create web-3.app",
     "start new",
-    "change -web-1.side last",
+    "change -web-1.side spared",
   ]);
 });
 
@@ -161,7 +161,7 @@ Deno.test("planContainers() removes no deployment on an inconclusive snapshot", 
   // What a deployment says of itself is known anyway.
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
-  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side last"]);
+  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side spared"]);
 });
 
 Deno.test("planContainers() ignores foreign containers", () => {

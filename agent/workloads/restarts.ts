@@ -8,9 +8,11 @@
  * @module
  */
 import { errorText, isFleetError } from "../../contracts/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import type { KeptRestarts } from "./kept_workloads.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import { shouldStart, type SlotPlan } from "./plan_slots.ts";
 import { RESTART_STABLE_MS } from "./slot_history.ts";
@@ -23,6 +25,8 @@ const LOOP_RESTARTS_MIN = 3;
 const BACKOFF_MIN_MS = 10_000;
 /** The longest backoff, in ms. */
 const BACKOFF_MAX_MS = 5 * 60_000;
+/** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
+const STOPPED_EXIT_CODES = [0, 137, 143];
 
 interface RestartsOptions {
   readonly engine: Pick<ContainerEngine, "start" | "stop">;
@@ -41,6 +45,9 @@ interface Look {
 
 interface Watched {
   look: Look;
+  readonly firstSeenMs: number;
+  /** The start time of the last run that failed, though Podman did not restart it. */
+  failedRunS?: number;
   total: number;
   /** Restarts since it was last stable. */
   recent: number;
@@ -56,7 +63,10 @@ interface Watched {
 }
 
 /** How often a container was started between two looks, and how often by Podman. Any other start resets Podman's count. */
-function startsBetween(before: EngineContainer, now: EngineContainer): { all: number; byPodman: number } {
+function startsBetween(
+  before: Pick<EngineContainer, "restarts" | "startedAtS">,
+  now: EngineContainer,
+): { all: number; byPodman: number } {
   const [was, is] = [before.restarts ?? 0, now.restarts ?? 0];
   if (is > was) return { all: is - was, byPodman: is - was };
   if (now.startedAtS === before.startedAtS) return { all: 0, byPodman: 0 };
@@ -67,13 +77,27 @@ export class Restarts {
   readonly #options: RestartsOptions;
   /** By container ID. */
   #watched = new Map<string, Watched>();
+  /** By container ID: the totals of the previous agent process, until this one has taken them over. */
+  readonly #earlier = new Map<string, KeptRestarts>();
 
   constructor(options: RestartsOptions) {
     this.#options = options;
   }
 
+  /** Restores what the previous agent process saved. */
+  restore(kept: readonly KeptRestarts[]): void {
+    for (const one of kept) this.#earlier.set(one.id, one);
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): KeptRestarts[] {
+    const seen = [...this.#watched.values()].filter(({ total }) => total > 0)
+      .map(({ look: { container: { id, restarts = 0, startedAtS } }, total }) => ({ id, total, restarts, startedAtS }));
+    return [...seen, ...this.#earlier.values()].slice(0, DEVICE_CONTAINERS_MAX);
+  }
+
   /** Counts what has happened to the containers in service since the last listing, and forgets all others. */
-  observe(slots: readonly SlotPlan[]): void {
+  observe(slots: readonly SlotPlan[], listed: readonly EngineContainer[]): void {
     const watched = new Map<string, Watched>();
     for (const { state, wanted } of slots) {
       if (state.kind !== "present" || wanted === undefined) continue;
@@ -81,11 +105,21 @@ export class Restarts {
       const look = { container, isDown: shouldStart(container, wanted) };
       const known = this.#watched.get(container.id);
       if (known !== undefined) this.#count(known, look);
-      // Restarts before the first look may be months old.
-      const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
-      watched.set(container.id, known ?? { look, total: container.restarts ?? 0, ...calm });
+      watched.set(container.id, known ?? this.#firstSeen(look));
     }
     this.#watched = watched;
+    for (const id of this.#earlier.keys()) {
+      if (watched.has(id) || listed.every((container) => container.id !== id)) this.#earlier.delete(id);
+    }
+  }
+
+  #firstSeen(look: Look): Watched {
+    const { container } = look;
+    const earlier = this.#earlier.get(container.id);
+    const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
+    // Restarts before the first look may be months old.
+    const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
+    return { look, firstSeenMs: this.#options.clock.monotonicMs(), total, ...calm };
   }
 
   #count(watched: Watched, look: Look): void {
@@ -94,6 +128,8 @@ export class Restarts {
     // A restart counts from the exit on, so the start after a boot is none.
     const restarts = Math.max(0, starts.all - Number(watched.look.isDown) + Number(look.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
+    const { exitCode, startedAtS } = look.container;
+    if (look.isDown && restarts > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
     watched.look = look;
     watched.total += restarts;
     watched.recent += restarts;
@@ -126,7 +162,8 @@ export class Restarts {
 
   async #backOff({ key, owner: { container, deployment }, wanted }: SlotPlan, watched: Watched): Promise<boolean> {
     const { clock, engine, gate, log, onProgress } = this.#options;
-    const { isLooping, look: { container: { id } } } = watched;
+    const { isLooping, look: { container: { id, startedAtS } } } = watched;
+    if (!isLooping) watched.failedRunS = startedAtS;
     const backoffMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** watched.backoffs++);
     watched.notBeforeMs = clock.monotonicMs() + backoffMs;
     watched.isLooping = false;
@@ -162,7 +199,18 @@ export class Restarts {
     return this.#of(slot)?.recent ?? 0;
   }
 
-  /** Podman's count when this agent first saw the container, and all restarts since. */
+  /** Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
+  isInDoubt(slot: SlotPlan): boolean {
+    const { firstSeenMs = 0, total = 0 } = this.#of(slot) ?? {};
+    return total > 0 && this.#options.clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
+  }
+
+  /** The start time of the last run that was unhealthy or crashed, and that the agent had to follow with another. */
+  failedRunOf(slot: SlotPlan): number | undefined {
+    return this.#of(slot)?.failedRunS;
+  }
+
+  /** All restarts of the container, except some that an agent had seen when it crashed or lost power. */
   totalOf(slot: SlotPlan): number {
     return this.#of(slot)?.total ?? 0;
   }

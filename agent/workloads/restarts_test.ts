@@ -79,6 +79,23 @@ for (const restartPolicy of ["always", "on-failure"] as const) {
   );
 }
 
+test(
+  "the count of restarts outlasts backoffs and the agent, and is written only when that ends",
+  {},
+  async (world, id) => {
+    const total = () => world.life.view("web-1")?.containers[0]?.restarts ?? 0;
+    await stopsWhile(world, 100, () => world.engine.restart(id, 3));
+    await world.until("ready", () => world.life.view("web-1")?.phase === "ready");
+    const before = total();
+    assertEquals([before > 10, world.kept.restarts], [true, undefined]);
+    await world.end();
+    world.engine.restart(id, 2);
+    world.begin();
+    await world.clock.advance(1_000);
+    assertEquals(total(), before + 2);
+  },
+);
+
 test("a container that runs for 20 s between crashes is not stopped", {}, async (world, id) => {
   let second = 0;
   assertEquals(await stopsWhile(world, 300, () => void (second++ % 20 === 0 && world.engine.restart(id))), []);
@@ -90,6 +107,16 @@ test("a backoff does not keep a crashing change from being taken back", {}, asyn
   const id = world.engine.named("web-1.app")?.id ?? "";
   await stopsWhile(world, 60, () => world.engine.restart(id, 3));
   assertEquals([world.life.view("web-1")?.reason, world.running()], ["RolledBack", ["web-1.app"]]);
+});
+
+test("a change whose container keeps turning unhealthy and is restarted is taken back", {}, async (world) => {
+  world.desire([entryOf(1, [containerOf("app", { healthCheck: { ...CHECK, restart: true } })], 2)]);
+  await world.clock.advance(1_000);
+  const id = world.engine.named("web-1.app_next")?.id ?? "";
+  world.engine.alter(id, { health: "healthy" });
+  await world.clock.advance(20_000);
+  await stopsWhile(world, 120, () => world.engine.check(id));
+  assertEquals(world.life.view("web-1")?.reason, "RolledBack");
 });
 
 test("a fix does not wait for a backoff", {}, async (world, id) => {

@@ -31,11 +31,11 @@ import { keptImages } from "./deployment_record.ts";
 import { awaitsHealth } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { FetchedImages, ImagePuller } from "./images.ts";
-import { KEPT_WORKLOADS_SCHEMA, type KeptWorkloadsStore } from "./kept_workloads.ts";
+import { KEPT_WORKLOADS_SCHEMA, type KeptRestarts, type KeptWorkloadsStore } from "./kept_workloads.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import { awaitsContainer, type ChangePlan } from "./plan_change.ts";
 import { type ContainerPlan, planContainers } from "./plan_containers.ts";
-import { slotKey, type SlotPlan } from "./plan_slots.ts";
+import type { SlotPlan } from "./plan_slots.ts";
 import { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
@@ -71,6 +71,8 @@ export class WorkloadLoop {
   readonly #wakeUp: WakeUp;
   readonly #changes: DeploymentChanges;
   #saved = Promise.resolve(true);
+  /** Brought up to date only when the loop ends: a crash loop must not wear the disk. */
+  #keptRestarts: KeptRestarts[] = [];
   #defect: { readonly error: unknown } | null = null;
   #dueMs = 0;
   #recheckMs = Number.POSITIVE_INFINITY;
@@ -103,12 +105,16 @@ export class WorkloadLoop {
   /** When the signal aborts, mutations in progress finish or roll back, and no new ones start. */
   async run(signal: AbortSignal): Promise<void> {
     const kept = await this.#options.kept.read();
-    const { endedJobs = [], images, volumes = [] } = kept;
+    const { endedJobs = [], images, restarts = [], volumes = [] } = kept;
+    this.#keptRestarts = restarts;
+    this.#restarts.restore(restarts);
     this.#changes.restore(kept);
     this.#images.restore(images);
     this.#survey.restore(volumes, endedJobs);
     await Promise.all([this.#puller.run(signal), this.#loop(signal)]);
     await Promise.all([...this.#changes.trials.values()].map(({ ended }) => ended));
+    this.#keptRestarts = this.#restarts.kept;
+    if (restarts.length + this.#keptRestarts.length > 0) await this.#save();
   }
 
   async #loop(signal: AbortSignal): Promise<void> {
@@ -140,6 +146,7 @@ export class WorkloadLoop {
         ...this.#changes.kept,
         ...volumes.length > 0 && { volumes },
         ...endedJobs.length > 0 && { endedJobs },
+        ...this.#keptRestarts.length > 0 && { restarts: this.#keptRestarts },
       });
     });
   }
@@ -172,8 +179,8 @@ export class WorkloadLoop {
       !onTrial.has(key) && (wanted || !trials.has(owner.deploymentId))
     );
     this.#history.observe(slots, clock.monotonicMs());
-    this.#restarts.observe(slots);
-    if (this.#changes.observe(desired, plan, trials, (slot) => this.#restarts.recentOf(slot))) return true;
+    this.#restarts.observe(slots, containers);
+    if (this.#changes.observe(desired, plan, trials, this.#restarts)) return true;
     const changes = changesOf(plan, trials);
     const incoming = changes.flatMap((change) => change.incoming);
     this.#puller.keep(new Set([...slots.map(({ key }) => key), ...incoming.map(pullKeyOf)]));
@@ -184,7 +191,7 @@ export class WorkloadLoop {
       kept: keptImages([...this.#changes.records.values()]),
     });
     const isAllKnown = desired.whole && plan.leftAlone.size === 0;
-    if (isAllKnown && trials.size === 0) this.#survey.keep(this.#slotsWithVolumes([...slots, ...incoming]));
+    if (isAllKnown && trials.size === 0) this.#survey.keep([...slots, ...changes.flatMap((change) => change.slots)]);
     this.#show(desired, plan, trials);
     if (await this.#restarts.tend(slots)) return true;
     const due = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
@@ -220,7 +227,8 @@ export class WorkloadLoop {
     const hasImages = new Map<string, boolean>();
     const touched = new Set<string>();
     let changed = false;
-    for (const slot of slots.filter((slot) => slot.steps.length > 0 && !this.#restarts.isBackingOff(slot))) {
+    const waits = (slot: SlotPlan) => this.#restarts.isBackingOff(slot) || this.#changes.awaitsPort(slot);
+    for (const slot of slots.filter((slot) => slot.steps.length > 0 && !waits(slot))) {
       if (isStale()) return null;
       const { deploymentId } = slot.owner;
       if (deployments.get(deploymentId)?.isNew && !hasImages.has(deploymentId)) {
@@ -238,7 +246,9 @@ export class WorkloadLoop {
       changed ||= applied.kind === "done";
     }
     const replan = (containers: readonly EngineContainer[]) => this.#plan(held(), containers, false).slots;
-    for (const change of changes.filter((change) => this.#changes.isDue(change))) {
+    for (const change of changes) {
+      // Asked each time, since the change before may have begun a trial.
+      if (!this.#changes.isDue(change)) continue;
       if (isStale()) return null;
       // A change needs a fresh listing.
       if (touched.has(change.deploymentId)) {
@@ -262,14 +272,6 @@ export class WorkloadLoop {
       lacksImage: (owner) => this.#changes.attempts.lacksImage(owner),
       resistsRemoval: (id) => this.#survey.resistsRemoval(id),
     });
-  }
-
-  /** The keys of these slots, and of all that may come back. */
-  #slotsWithVolumes(slots: readonly SlotPlan[]): Set<string> {
-    const earlier = [...this.#changes.records.values()].flatMap(({ current, deploymentId, previous }) =>
-      [...current?.containers ?? [], ...previous?.containers ?? []].map(({ name }) => slotKey(deploymentId, name))
-    );
-    return new Set([...slots.map(({ key }) => key), ...earlier]);
   }
 
   /** @returns whether a deployment that has no container yet has all its images */

@@ -250,10 +250,11 @@ export class FakeEngine implements ContainerEngine {
     this.#put(id, { phase: "running", state: "running", startedAtS: this.#tick(), exitCode: 0, restarts });
   }
 
-  /** What a power cut leaves: nothing runs, and no end was written down. */
+  /** What a power cut leaves: nothing runs, no end was written down, and the restart counts are gone. */
   powerCut(): void {
     for (const { container } of this.#containers.values()) {
       if (container.phase === "running") this.#put(container.id, { phase: "exited", state: "exited", exitedAtS: 0 });
+      this.#put(container.id, { restarts: 0 });
     }
   }
 
