@@ -28,7 +28,8 @@ pure("a release status validates every field", () => {
   const at = release.metadata.creationTimestamp;
   const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
   const progress = { startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold };
-  const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress };
+  const waves = [{ cohort: "aarch64 script", number: 1, size: 10, started: 3, soaking: 1, succeeded: 2 }];
+  const rollout = { identity: "a".repeat(64), rule: "CanariesFirst", ...progress, dying: 1, soaking: 1, waves };
   const updaters = [{ version: "1.0.0", devices: 2 }];
   assertStrictDecoder(agentReleaseStatus, {
     ...release.status,

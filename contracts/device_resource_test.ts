@@ -19,7 +19,14 @@ pure("a device's spec and status validate every field", () => {
   const retired = { at: time, reason: "sold", replacedBy: "device-2" };
   assertStrictDecoder(deviceSpec, { ...device.spec, confirmedAt: time, hold, retired });
   const binary = { targetVersion: "1.1.0", artifactSha256: "a".repeat(64), releaseName: "agent" };
-  const earlierFailures = [{ ...binary, reason: "NeverReady", error: "no READY", updatedAt: time, blocking: true }];
+  const earlierFailures = [{
+    ...binary,
+    reason: "NeverReady",
+    error: "no READY",
+    updatedAt: time,
+    blocking: true,
+    rolledBack: true,
+  }];
   assertStrictDecoder(deviceStatus, {
     ...status,
     tiedReleases: ["a", "b"],
@@ -28,7 +35,8 @@ pure("a device's spec and status validate every field", () => {
     clockWrong: true,
     restartingSince: time,
     localHold: hold,
-    upgrade: { ...status.upgrade, downloadedBytes: 1 },
+    upgrade: { ...status.upgrade, downloadedBytes: 1, rolledBack: true },
+    goodBinaries: [binary.artifactSha256],
     packageProblem: "it did not start",
     credentialsExpireAt: time,
     earlierFailures,

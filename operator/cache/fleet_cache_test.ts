@@ -49,7 +49,8 @@ const STATUS = {
 Deno.test("a device info is cached with its receipt, and devices share equal parts in memory", () => {
   const { value } = hold(BUCKETS.deviceInfo, INFO);
   const { schema: _schema, deviceId: _id, bootId: _boot, startedAt: _start, updatedAt: _update, ...rest } = INFO;
-  assertEquals<unknown>(value, { ...rest, receivedAtMs: 9, process: value?.process });
+  assertEquals<unknown>(value, { ...rest, receivedAtMs: 9, process: value?.process, boot: value?.boot });
+  assert(hold(BUCKETS.deviceInfo, { ...INFO, bootId: "another" }).value?.boot !== value?.boot);
   assert(hold(BUCKETS.deviceInfo, { ...INFO, bootId: "another" }).value?.process !== value?.process);
   const other = hold(BUCKETS.deviceInfo, { ...INFO, deviceId: "d2" }, "d2").value;
   assert(value !== null && value.os === other?.os && value.updater === other.updater);

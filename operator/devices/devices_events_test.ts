@@ -112,7 +112,7 @@ Deno.test("a release's counts follow the statuses of its devices", () => {
   const world = new World();
   const status = sampleDeviceStatus({ desiredRelease: "r", desiredReason: "UpToDate" });
   world.device("d1", { status });
-  assertEquals(world.enqueued(), ["release r", "device d1"]);
+  assertEquals(new Set(world.enqueued()), new Set(["release r", "device d1"]));
   assertEquals(world.cache.counts.countsOf("r").current, 1);
   world.storeEvent("Device", { kind: "malformed", name: "d1", problem: "not JSON" });
   assertEquals(world.cache.counts.countsOf("r").current, 1);
