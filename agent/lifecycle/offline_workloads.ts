@@ -1,11 +1,12 @@
 /**
  * Runs the workload loop while an agent that has just started cannot reach NATS. Without a desired state the loop only
  * sees through what the device has begun: it ends an interrupted switch, and takes back a recent change that keeps
- * crashing. Either may be the very reason why the network is down.
+ * crashing. Either may be the very reason why the network is down. A candidate that the updater has yet to commit does
+ * neither: rolling it back must leave the device as it was.
  *
  * @module
  */
-import { errorText } from "../../contracts/errors.ts";
+import { errorText, isFleetError } from "../../contracts/errors.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -13,13 +14,18 @@ import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
 import { exposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
+import type { UpdaterClient } from "../upgrade/updater_client.ts";
 import { NOTHING_HELD } from "../workloads/desired_state.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
 import { WorkloadLoop } from "../workloads/workload_loop.ts";
 import type { Connector } from "./connect_nats.ts";
 
+/** How long to wait for the updater's state, in ms. */
+const UPDATER_ANSWER_MS = 5_000;
+
 interface Ports {
+  readonly client: Pick<UpdaterClient, "status">;
   readonly clock: Clock;
   readonly fileSystem: FileSystem;
   readonly log: Logger;
@@ -58,7 +64,7 @@ export function tendingWorkloads(
       return await connect({
         ...window,
         onAttempt: (failed) => {
-          running ??= runOffline(deviceOptions(config, ports, engine), ending.signal);
+          running ??= runOffline(deviceOptions(config, ports, engine), ports.client, ending.signal);
           window.onAttempt(failed);
         },
       });
@@ -70,10 +76,15 @@ export function tendingWorkloads(
   };
 }
 
-async function runOffline(options: ReturnType<typeof deviceOptions>, signal: AbortSignal): Promise<void> {
+async function runOffline(
+  options: ReturnType<typeof deviceOptions>,
+  client: Ports["client"],
+  signal: AbortSignal,
+): Promise<void> {
   try {
     const { deployments = [] } = await options.kept.read();
     if (!deployments.some(({ switching, watch }) => switching ?? watch)) return;
+    if (await isCandidate(client, signal) || signal.aborted) return;
     const gate = new MutationGate();
     gate.open();
     const unreported = { statuses: { show: () => {} }, blockers: new Blockers(), onProgress: () => {} };
@@ -81,5 +92,15 @@ async function runOffline(options: ReturnType<typeof deviceOptions>, signal: Abo
   } catch (error) {
     // A defect here must not keep the agent from the network, where its fix is.
     options.log.error("cannot tend the workloads without NATS", { error: errorText(error) });
+  }
+}
+
+/** An updater that does not answer is activating nothing, and must not keep a crashing workload in place. */
+async function isCandidate(client: Ports["client"], signal: AbortSignal): Promise<boolean> {
+  try {
+    return (await client.status(UPDATER_ANSWER_MS, signal)).transaction?.phase === "activating";
+  } catch (error) {
+    if (!isFleetError(error) && !signal.aborted) throw error;
+    return false;
   }
 }
