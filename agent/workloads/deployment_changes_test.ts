@@ -163,9 +163,11 @@ for (const isNew of [true, false]) {
   storyTest(
     `${isNew ? "a new" : "another"} deployment does not take a port that a trial may need back`,
     async (world) => {
-      if (!isNew) world.desire([entryOf(1, OLD), entryOf(2, [app("side", "8")])]);
+      const side = isNew ? [] : [entryOf(2, [app("side", "8")])];
+      const slow = entryOf(1, [app("api", "5", 0, SLOW)], 2);
+      world.desire([slow, ...side]);
       await world.clock.advance(10_000);
-      world.desire([entryOf(1, [app("api", "5", 0, SLOW)], 2), entryOf(2, [app("side", "8", 83)], 2)]);
+      world.desire([slow, entryOf(2, [app("side", "8", 83)], 2)]);
       await world.clock.advance(120_000);
       world.engine.exit(idOf(world, "api_next"), 1);
       await world.clock.advance(20_000);
