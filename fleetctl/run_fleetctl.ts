@@ -115,8 +115,10 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     getErrHasColors: () => false,
   });
   addCommands(root, runner);
+  // Commander's own `help` ignores a subcommand.
+  const words = argv[0] === "help" && argv.length > 2 ? [...argv.slice(1), "--help"] : argv;
   try {
-    await root.parseAsync(argv, { from: "user" });
+    await root.parseAsync(words, { from: "user" });
     return runner.exitCode;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;

@@ -272,6 +272,7 @@ Deno.test("help, version and usage errors need no connection", async () => {
   assertEquals(await runLine(fleet, "--version", offline), { code: 0, out: "1.2.3\n", err: "" });
   const help = await runLine(fleet, "get --help", offline);
   assertEquals([help.code, help.out.includes("Examples:")], [0, true]);
+  assert((await runLine(fleet, "help release undo", offline)).out.includes("--to <generation>"));
   const wrong = await runLine(fleet, "gett devices", offline);
   assertEquals([wrong.code, wrong.out], [2, ""]);
   assert(wrong.err.startsWith("fleetctl: unknown command 'gett'\n(Did you mean get?)"), wrong.err);

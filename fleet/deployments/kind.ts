@@ -142,6 +142,8 @@ function stateCell(deployment: FleetDeployment): Cell {
   return { text: state, tone: STATE_TONES[state] };
 }
 
+const DEFAULT_SOAK = "three heartbeats";
+
 const CONTAINER_COLUMNS: readonly Column<WorkloadContainer>[] = [
   { title: "NAME", cell: ({ name }) => name },
   { title: "IMAGE", cell: ({ image }) => image },
@@ -169,7 +171,7 @@ function describe(deployment: FleetDeployment, nowMs: number): Description {
     ...placementFields(spec),
     ["State", stateCell(deployment)],
     ["Paused", spec.paused ? toned("yes", "busy") : "no"],
-    ...rolloutFields(spec, status?.rollout),
+    ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
     ["Last error", toned(status?.lastError, "bad")],
   ];
   const counts: Count[] = status === undefined ? [] : [
@@ -206,7 +208,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment): Descrip
     ["Workload", workloadText(spec.podmanV0)],
     ["State", stateCell(deployment)],
     ["Devices", counts],
-    ...rolloutFields(spec, status?.rollout),
+    ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
   ];
   return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment) };
 }
@@ -217,7 +219,7 @@ export function workloadText(workload: PodmanV0): string {
 }
 
 export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
-  const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout } = {} } = deployment;
+  const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout, waiting = 0 } = {} } = deployment;
   const isFirst = resourceIdentity(deployment.metadata).generation === 1;
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
@@ -247,6 +249,8 @@ export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
     case "Degraded":
       return failures;
     case "Pending":
+      // Devices that only wait for the wave before theirs need nobody.
+      if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
       return [{
         code: "Pending",
         problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,

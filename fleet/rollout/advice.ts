@@ -18,9 +18,10 @@ export type Progress = "done" | "blocked" | "unfinished";
 export function rolloutFields(
   { maxInFlight, soakSeconds }: RolloutSettings,
   rollout: RolloutStatus | undefined,
+  defaultSoak = "two heartbeats",
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
-  const soak = `soak: ${soakSeconds === undefined ? "two heartbeats" : `${soakSeconds} s`}`;
+  const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
   const texts = {
     Undecided: "not chosen yet",
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
@@ -29,7 +30,8 @@ export function rolloutFields(
   };
   return [
     ["Canaries", rule && texts[rule]],
-    ...waves.map((wave): Field => ["Progress", waveText(wave)]),
+    // A wave may never begin: nobody needs one after an undo, or its devices have reported their architecture since.
+    ...waves.filter(({ started }) => started !== 0).map((wave): Field => ["Progress", waveText(wave)]),
     ["Max in flight", maxInFlight?.toString()],
   ];
 }

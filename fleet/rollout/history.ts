@@ -95,6 +95,19 @@ function withContent(
   return fitsHistory({ ...whole, end: { reason: "Replaced", at: record.startedAt } }) ? whole : judged;
 }
 
+/** After an undo, the earliest sign of a version may be a device that has run it since its former rollout. */
+function withOwnStart(
+  snapshot: RolloutSnapshot,
+  records: readonly RolloutHistoryRecord[],
+  nowMs: number,
+): RolloutSnapshot {
+  const own = resourceIdentity(snapshot.resource.metadata);
+  const isTooEarly = records.some(({ generation, startedAt, uid }) =>
+    uid === own.uid && generation < own.generation && Date.parse(startedAt) >= snapshot.startMs
+  );
+  return isTooEarly ? { ...snapshot, startMs: nowMs } : snapshot;
+}
+
 interface HistoryFacts {
   readonly nowMs: number;
   /** Undefined if no resource has the name. */
@@ -110,7 +123,11 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   const records = [...stored];
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
-    const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
+    const furthest = known === undefined
+      ? recordOf(withOwnStart(snapshot, records, nowMs))
+      : isNews(snapshot, known)
+      ? recordOf(snapshot, known)
+      : known;
     records[known === undefined ? records.length : records.indexOf(known)] = withContent(furthest, snapshot);
   }
   const present = resource && rolloutOf(resource, records);
@@ -143,6 +160,8 @@ export function reasonsText(reasons: readonly FailureReason[] = []): string | un
 }
 
 export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs: number): Block {
+  // A workload's version is a digest, by which nobody can choose where to go back to.
+  const images = ({ podmanV0 }: RolloutHistoryRecord) => joined(podmanV0?.containers.map(({ image }) => image) ?? []);
   return section(
     "Rollouts",
     tableBlock(records, [
@@ -154,6 +173,7 @@ export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs:
       { title: "REACHED", align: "right", cell: ({ current, targets }) => `${current}/${targets}` },
       { title: "GOOD", cell: (record) => wentWell(record) ? toned("yes", "good") : "no" },
       { title: "FAILURES", cell: ({ reasons }) => toned(reasonsText(reasons), "bad") },
+      ...records.some(images) ? [{ title: "IMAGES", cuttable: true, cell: images }] : [],
     ]),
   );
 }

@@ -64,12 +64,15 @@ export async function reviewChange<K extends ResourceKind>(
   const named = new Set(names);
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;
-  const lines = startLines(impact.rollouts, terminal.paint, named.size === 1 ? shown[0] : undefined);
+  const hasEffect = impact.newAttempts > 0 || impact.workloadsChanged > 0;
+  // A retry gives a new revision to devices that run the workload already, but nothing starts on them.
+  const starts = hasEffect ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0 }));
+  const lines = startLines(starts, terminal.paint, named.size === 1 ? shown[0] : undefined);
   if (dryRun) {
     await terminal.out(
       `${action} (dry run): this would ${impactText(impact)} ${GROUPS_CAVEAT}\n${indentedLines(lines)}`,
     );
-  } else if (impact.newAttempts > 0 || impact.workloadsChanged > 0) {
+  } else if (hasEffect) {
     await confirmChange(`${action}? This would ${impactText(impact)}.`, lines, terminal);
   }
 }

@@ -32,6 +32,23 @@ containerTest("deployment undo takes a held and paused change back from the devi
   await world.untilCondition("Ready AllReady");
   assertEquals(world.pasts, { "a": 3, "a missing a": 10 });
   assertStringIncludes(await fleetctl(world, "deployment undo web"), "no good workload is left");
+  assertEquals((await fleetctl(world, "deployment retry web --dry-run")).includes("at once"), false);
+  const status = await fleetctl(world, "deployment status web");
+  assertEquals([status.includes("soak: three heartbeats"), status.includes("0 started")], [true, false]);
+  await world.run(35);
+  const rows = (await fleetctl(world, "deployment history web")).split("Rollouts:\n")[1]?.trim().split("\n") ?? [];
+  const generationAndTag = (row: string) => `${parseInt(row)} ${row.split(":").at(-1)}`;
+  assertEquals(rows.slice(1).map(generationAndTag), ["4 a", "2 missing", "1 a"]);
+});
+
+containerTest("deployment status gives no advice while the first wave soaks", async (world) => {
+  await world.addMany(13);
+  await world.deploy({ ...image("a"), soakSeconds: 600 });
+  await world.operator();
+  await world.run(10);
+  const status = await fleetctl(world, "deployment status web");
+  assertStringIncludes(status, "10 soaking");
+  assertEquals(status.includes("What to do next"), false);
 });
 
 fleetTest("release undo goes back past a dead canary, and a second one does not flip back", async (world) => {
