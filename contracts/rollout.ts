@@ -25,6 +25,7 @@ export const HOLD_REASONS = [
   "DevicesRestarting",
   "BrakeApplied",
   "WaveFailed",
+  "WaveStuck",
 ] as const;
 /** One of {@link HOLD_REASONS}. */
 export type HoldReason = (typeof HOLD_REASONS)[number];
@@ -147,6 +148,7 @@ export const rolloutRecord: Decoder<RolloutRecord> = object({
   attempted: list(sha256Hex, ROLLOUT_IDENTITIES_MAX),
   proceededAt: optional(instant),
   brakedAfter: optional(integer(0)),
+  brakedOn: optional(object({ succeeded: integer(0), latest: instant })),
   doubtedAt: optional(instant),
   content: optional(object({ name: shortText, since: optional(instant) })),
 });
@@ -175,6 +177,8 @@ export type RolloutRecord = {
   readonly proceededAt?: string;
   /** How many attempts had ended when the brake was last judged to apply. */
   readonly brakedAfter?: number;
+  /** How many of those had not failed, and when the latest was reported. */
+  readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /** Since when silent devices may be either dying or in an outage. Nothing starts until that is clear. */
   readonly doubtedAt?: string;
   /** What the devices are to run, and since when their deaths count against it. A retry keeps both. */

@@ -132,6 +132,14 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
   return a.uid < b.uid ? -1 : 1;
 }
 
+/**
+ * Whether a device's generation must go before its entries are written. One that loses its place without ever having
+ * reported may run that deployment from before a data loss, and a generation would make it remove the containers.
+ */
+export function losesGeneration({ deletes, withheld }: DesiredPlan, reports: ReportedNames): boolean {
+  return reports.size === 0 && withheld.some(({ uid }) => deletes.some(({ token }) => token === uid));
+}
+
 /** The content of a device's next generation. */
 export interface NextGeneration {
   readonly generation: number;

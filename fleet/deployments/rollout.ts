@@ -74,6 +74,7 @@ export function deploymentChange(deployment: FleetDeployment): Change {
   const [{ uid }, identity] = [resourceIdentity(metadata), workloadIdentity(spec)];
   const change: Change = {
     noun: "deployment",
+    attemptNoun: "change",
     title: `workload ${workloadVersion(spec.podmanV0)}`,
     uid,
     identity,
@@ -131,7 +132,7 @@ export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: 
 
 /** The caller has checked that the deployment is placed on the device. */
 export function deploymentTarget(deployment: StagedDeployment, view: WorkloadView): Target {
-  const { device, heartbeatAtMs, isOnHold, report } = view;
+  const { device, entry, heartbeatAtMs, isOnHold, report } = view;
   const isOnline = device.status?.liveness === "Online";
   const { problem, stage } = stageOf(deployment.resource, view);
   const slot = stage === "due" ? "wants" : stage === "underWay" ? "uses" : undefined;
@@ -150,6 +151,10 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
       ? { id: report.spell ?? 0, boot: view.boot, sinceMs: report.receivedAtMs }
       : undefined,
     heartbeatAtMs,
+    toldAtMs: device.status && entry?.identity === deploymentChange(deployment.resource).identity
+      // A device may be at work on the same entry again long after it got it, as after a reboot.
+      ? Math.max(entry.receivedAtMs, report?.receivedAtMs ?? 0, Date.parse(device.status.livenessSince))
+      : undefined,
     deferral: undefined,
     reportRevision: report?.revision,
   };
@@ -206,7 +211,8 @@ export function deploymentIndexEntry(
   const hasChange = entry?.attempt === attempt;
   const hasEnded = hasChange && entryState(entry.generation, report) !== "pending";
   const hasStarted = hasChange && hasAnswered(entry, report);
-  const waits = !isOnline ? "offline" : isQueued ? "queued" : "ready";
+  // A device that needs no place stays out of the line for one, which each step would have to search past it.
+  const waits = isOnline && isQueued ? "queued" : hasRunBefore ? undefined : isOnline ? "ready" : "offline";
   return {
     rollout: name,
     cohort,
@@ -233,9 +239,10 @@ function lifeOf(
   if (isOnHold) return undefined;
   if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
   const state = entryState(entry.generation, report);
-  if (report === undefined || (state !== "ready" && !(state === "failed" && CRASHES.has(report.reason)))) {
-    return undefined;
-  }
+  const hasCrashed = state === "failed" && CRASHES.has(report?.reason);
+  // A workload may cut its device off before that can report how the change went.
+  const hasVanished = state === "pending" && hasAnswered(entry, report) && silentSinceMs !== undefined;
+  if (report === undefined || !(state === "ready" || hasCrashed || hasVanished)) return undefined;
   // An entry that is younger than its report was only written again, as after a restore.
   const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);
   return {
@@ -243,6 +250,6 @@ function lifeOf(
     content: entry.version,
     tookAtMs,
     silentSinceMs,
-    restartingSinceMs: state === "ready" ? undefined : tookAtMs,
+    restartingSinceMs: hasCrashed ? tookAtMs : undefined,
   };
 }

@@ -41,6 +41,8 @@ export interface AssignmentFacts extends WorkloadView {
   readonly gate: Gate;
   /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
   readonly isUncounted: boolean;
+  /** Whether the rollout's record lists it among the devices that have taken the change. */
+  readonly hasTaken: boolean;
 }
 
 /** The workload of the devices that wait. There is none if the deployment has gone back to it, or is still at it. */
@@ -92,6 +94,8 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     return { put: defined({ ...wanted, ranWell: past.length > 0 ? [...past] : undefined }) };
   }
   if (!isClosed || interim === undefined) return {};
+  // Its entry and its report were both lost. It reports again, and must not go back meanwhile.
+  if (entry === undefined && facts.isUncounted && facts.hasTaken) return {};
   const isBehind = entry === undefined ||
     (!paused && entry.generation < interim.generation && entry.version !== workloadVersion(interim.podmanV0));
   return isBehind ? { put: given(interim), reliesOn: "closed" } : {};
@@ -115,9 +119,11 @@ function reportedWorkload(deployment: StagedDeployment, generation: number): Des
 /** The good workloads after a verdict on the present one. The same list if nothing changes. */
 export function nextGoodWorkloads(deployment: StagedDeployment, verdict: Verdict): readonly DesiredDeployment[] {
   const { good, resource, workloadGeneration } = deployment;
-  const others = good.filter(({ podmanV0 }) => workloadVersion(podmanV0) !== workloadVersion(resource.spec.podmanV0));
-  if (verdict === "bad") return others.length === good.length ? good : others;
-  if (verdict === undefined || isLastGood(deployment)) return good;
+  const at = good.findIndex(({ podmanV0 }) => workloadVersion(podmanV0) === workloadVersion(resource.spec.podmanV0));
+  // Going back abandons what came later. Otherwise devices that wait for the next change would get what was undone.
+  const others = good.slice(at + 1);
+  if (verdict === "bad") return at === -1 ? good : others;
+  if (verdict === undefined || isLastGood(deployment)) return at > 0 ? good.slice(at) : good;
   return [presentEntry(resource, workloadGeneration), ...others].slice(0, GOOD_WORKLOADS_MAX);
 }
 

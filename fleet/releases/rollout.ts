@@ -40,6 +40,7 @@ export function releaseChange(release: AgentRelease): Change {
   const wasHandled = status?.observedGeneration === metadata.generation && !isRefusal(status);
   const change: Change = {
     noun: "release",
+    attemptNoun: "upgrade",
     title: `version ${version}`,
     uid: resourceIdentity(metadata).uid,
     identity: rolloutIdentity(spec),
@@ -61,6 +62,7 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 export interface DeviceView extends Pick<Target, "hasCanaryLabel" | "heartbeatAtMs" | "process" | "reportRevision"> {
   /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
   readonly status: DeviceStatus;
+  readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
 }
 
 export function entrantOf(
@@ -74,7 +76,7 @@ export function entrantOf(
 /** Undefined if the device is not a target of this release. */
 export function targetOf(release: AgentRelease | undefined, view: DeviceView | undefined): Target | undefined {
   if (release === undefined || view?.status.desiredRelease !== release.metadata.name) return undefined;
-  const { status, ...facts } = view;
+  const { intent, status, ...facts } = view;
   const condition = (wanted: string) => status.conditions?.find(({ type }) => type === wanted);
   const deferred = condition("UpgradeDeferred");
   return {
@@ -82,6 +84,9 @@ export function targetOf(release: AgentRelease | undefined, view: DeviceView | u
     ...entrantOf(release, status),
     ...stageOf(status),
     life: lifeOf(status),
+    toldAtMs: intent && releaseChange(release).attempts.includes(intent.identity ?? "")
+      ? Math.max(intent.receivedAtMs, Date.parse(status.livenessSince))
+      : undefined,
     slot: slotOf(status, deferred !== undefined),
     isOnline: status.liveness === "Online",
     // The reason of a device that is up to date does not show its hold.
@@ -117,13 +122,19 @@ function lifeOf(status: DeviceStatus): Life | undefined {
   const { agentVersion, desiredReason, restartingSince, sharedIdSince, upgrade } = status;
   if (agentVersion === undefined || desiredReason === "Retired" || conditionOf({ status }, "OnHold")) return undefined;
   // Two machines that take turns look like one that restarts.
-  if (sharedIdSince !== undefined || (upgrade !== undefined && !isTerminalPhase(upgrade.phase))) return undefined;
+  if (sharedIdSince !== undefined) return undefined;
+  const common = { cohort: cohortName(status.arch, status.form), silentSinceMs: silentSinceMs(status) };
+  if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
+    // A version may take its device down before that can report how the upgrade went. A download cannot.
+    const { phase, targetVersion: content, updatedAt } = upgrade;
+    if (common.silentSinceMs === undefined || phase === "preparing" || content === undefined) return undefined;
+    return { ...common, content, tookAtMs: Date.parse(updatedAt), restartingSinceMs: undefined };
+  }
   const wasUpgraded = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
   return {
-    cohort: cohortName(status.arch, status.form),
+    ...common,
     content: agentVersion,
     tookAtMs: wasUpgraded ? Date.parse(upgrade.updatedAt) : 0,
-    silentSinceMs: silentSinceMs(status),
     restartingSinceMs: restartingSince === undefined ? undefined : Date.parse(restartingSince),
   };
 }

@@ -71,6 +71,7 @@ export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | u
     DevicesRestarting: [look, undo],
     BrakeApplied: [errors, undo],
     WaveFailed: [errors, undo, retry],
+    WaveStuck: [look, `fix it, ${byItself}`, undo],
   } satisfies Record<HoldReason, string[]>;
   return [{
     code: hold.reason,

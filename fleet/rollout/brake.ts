@@ -3,6 +3,7 @@
  *
  * @module
  */
+import type { RolloutRecord } from "../../contracts/rollout.ts";
 
 /** Fewest failed devices that apply the brake: one or two may simply be broken. */
 export const BRAKE_FAILURES_MIN = 3;
@@ -24,10 +25,33 @@ export function totalOf(byCohort: ReadonlyMap<string, Results>): Results {
   return { ended: sum("ended"), failed: sum("failed") };
 }
 
+/** What a record keeps of the results that applied the brake. */
+type BrakeMark = Pick<RolloutRecord, "brakedAfter" | "brakedOn">;
+
+export function brakeMark({ ended, failed }: Results, latestMs: number): BrakeMark {
+  return { brakedAfter: ended, brakedOn: { succeeded: ended - failed, latest: new Date(latestMs).toISOString() } };
+}
+
+/**
+ * Whether there are results that the brake has not judged: more of them, or failures that have turned into successes,
+ * as those of containers can. An operator that lags behind sees neither, and nor does one whose reports were lost.
+ */
+export function hasNewResults(
+  { brakedAfter, brakedOn }: BrakeMark,
+  { ended, failed }: Results,
+  latestMs: number,
+): boolean {
+  if (ended > (brakedAfter ?? Infinity)) return true;
+  return brakedOn !== undefined && ended - failed > brakedOn.succeeded && latestMs > Date.parse(brakedOn.latest);
+}
+
 /** Why the brake applies, if it does. Successes on one architecture must not hide the failures on another. */
-export function brakeProblem(byCohort: ReadonlyMap<string, Results>, title: string): string | undefined {
+export function brakeProblem(
+  byCohort: ReadonlyMap<string, Results>,
+  { attemptNoun, title }: Readonly<Record<"attemptNoun" | "title", string>>,
+): string | undefined {
   const text = ({ ended, failed }: Results, where: string) =>
-    `${failed} of ${ended} finished upgrades${where} failed because of ${title}`;
+    `${failed} of ${ended} finished ${attemptNoun}s${where} failed because of ${title}`;
   const total = totalOf(byCohort);
   if (brakeApplies(total)) return text(total, "");
   const [cohort, results] = byCohort.entries().find(([, results]) => brakeApplies(results)) ?? [];

@@ -40,6 +40,8 @@ export interface Target {
   readonly process: { readonly id: number; readonly boot?: number | undefined; readonly sinceMs: number } | undefined;
   readonly life?: Life | undefined;
   readonly heartbeatAtMs: number | undefined;
+  /** Since when it has been online with its attempt, if it has one. */
+  readonly toldAtMs?: number | undefined;
   /** Why it is putting off its attempt, such as a full disk. */
   readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
   /** Revision of its latest report on an attempt. */

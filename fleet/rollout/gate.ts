@@ -16,7 +16,7 @@ export type Gate = "open" | "undecided" | ClosedGate;
 /** What a device's gate depends on, besides the record. */
 export type Entrant = Pick<Target, "cohort" | "hasRunBefore">;
 
-type Listed = Readonly<Record<"members" | "places" | "inFlight", ReadonlySet<string>>>;
+type Listed = Readonly<Record<"members" | "places" | "taken" | "inFlight", ReadonlySet<string>>>;
 const LISTED = new WeakMap<RolloutRecord, Listed>();
 
 /** The record's lists as sets. */
@@ -25,7 +25,9 @@ export function listedIn(record: RolloutRecord): Listed {
   if (listed === undefined) {
     const { cohorts, inFlight, members } = record;
     const places = new Set(cohorts?.flatMap(placesOf));
-    LISTED.set(record, listed = { members: new Set(members.map(({ id }) => id)), places, inFlight: new Set(inFlight) });
+    const taken = new Set(cohorts?.flatMap(({ started, succeeded }) => [...started, ...succeeded]));
+    listed = { members: new Set(members.map(({ id }) => id)), places, taken, inFlight: new Set(inFlight) };
+    LISTED.set(record, listed);
   }
   return listed;
 }
@@ -59,12 +61,16 @@ function isTurnOf(record: RolloutRecord, deviceId: string): boolean {
   return record.openedAt !== undefined || listedIn(record).members.has(deviceId);
 }
 
-/** A deferring canary must keep its attempt: without one it has nothing to defer, and the hold would come and go. */
+/** A device that defers or is late must keep its attempt: without one it would be neither, and the hold would come and go. */
 export function stopsAttempts({ hold }: RolloutRecord): boolean {
-  return hold !== undefined && hold.reason !== "CanaryDeferred";
+  return hold !== undefined && hold.reason !== "CanaryDeferred" && hold.reason !== "WaveStuck";
 }
 
 /** Whether the hold also stops the devices that skip the canaries and the waves. */
-export function stopsAll({ hold }: RolloutRecord): boolean {
-  return hold !== undefined && !hold.reason.includes("Canary") && hold.reason !== "WaveFailed";
+export function stopsAll(record: RolloutRecord): boolean {
+  return record.hold !== undefined && !record.hold.reason.includes("Canary") && !isWaveHold(record);
+}
+
+export function isWaveHold({ hold }: RolloutRecord): boolean {
+  return hold?.reason === "WaveFailed" || hold?.reason === "WaveStuck";
 }

@@ -20,9 +20,17 @@ import {
   type RolloutStatus,
 } from "../../contracts/rollout.ts";
 import { partialList } from "../display/format.ts";
-import { BRAKE_FAILURES_MIN, brakeApplies, brakeProblem, type Results, totalOf } from "./brake.ts";
+import {
+  BRAKE_FAILURES_MIN,
+  brakeApplies,
+  brakeMark,
+  brakeProblem,
+  hasNewResults,
+  type Results,
+  totalOf,
+} from "./brake.ts";
 import { chooseCanaries, judgeCanary, type Target, withdrawnCanary } from "./canaries.ts";
-import { type Gate, gateOf, isDecided, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
+import { type Gate, gateOf, isDecided, isWaveHold, listedIn, stopsAll, stopsAttempts } from "./gate.ts";
 import { contentAfter, isDyingHold, judgeSurvival } from "./survival.ts";
 import type { Peers } from "./survival_index.ts";
 import {
@@ -55,8 +63,9 @@ export interface RolloutSettings {
 
 /** What a resource wants on its devices. */
 export interface Change {
-  /** For messages, such as `release` and `version 1.2.0`. */
+  /** For messages, such as `release`, `upgrade` and `version 1.2.0`. */
   readonly noun: string;
+  readonly attemptNoun: string;
   readonly title: string;
   readonly uid: string;
   /** A digest of the content. Another one starts another rollout. */
@@ -127,6 +136,8 @@ export interface RolloutFacts extends Pick<WaveFacts, "inLine"> {
   readonly retirement: (deviceId: string) => DeviceSpec["retired"];
   /** By cohort. */
   readonly results: (identities: readonly string[], sinceMs: number | undefined) => ReadonlyMap<string, Results>;
+  /** When the latest result that this operator knows of was reported. */
+  readonly latestResultMs?: number;
   /** Devices with a report that `results` does not include yet. They keep their slots and places until it does. */
   readonly uncounted: ReadonlySet<string>;
   /** Online targets that are under way, and those that want a slot, longest waiting first. Both may be out of date. */
@@ -238,7 +249,7 @@ function followCanaries(record: RolloutRecord, facts: RolloutFacts): RolloutReco
     const others = more.length === 0 ? "" : ` (and ${more.length} more)`;
     return held(next, facts, reason, `canary ${first.canary.id}${others} ${first.problem}`, first.canary.id);
   }
-  if (canariesPassed < all.length) return next.hold?.reason === "WaveFailed" ? next : unheld(next);
+  if (canariesPassed < all.length) return isWaveHold(next) ? next : unheld(next);
   const proved = all.flatMap(({ canary }) => facts.target(canary.id)?.cohort ?? []);
   const cohorts = followWaves(next.cohorts ?? [], { ...waveFacts(next, facts), cohorts: proved })
     .map((cohort) => proved.includes(cohort.name) ? { ...cohort, hasSoaked: true } : cohort);
@@ -257,24 +268,27 @@ function followSurvival(record: RolloutRecord, facts: RolloutFacts): RolloutReco
 }
 
 function judgeBrake(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
-  const { attempted, brakedAfter, hold, openedAt, proceededAt } = record;
+  const { attempted, hold, openedAt, proceededAt } = record;
+  const { latestResultMs = 0 } = facts;
   const results = facts.results(attempted, proceededAt === undefined ? undefined : Date.parse(proceededAt));
   const { ended, failed } = totalOf(results);
   const isBraked = hold?.reason === "BrakeApplied";
   if (stopsAll(record) && !isBraked) return record;
-  // Only further results can release the brake. An operator that lags behind sees fewer.
-  if (isBraked && ended <= (brakedAfter ?? Infinity)) return record;
+  if (isBraked && !hasNewResults(record, { ended, failed }, latestResultMs)) return record;
   // Canaries have holds of their own. Until they have passed, the brake is for the devices that skip them.
   const failedCanaries = record.members.filter(({ id }) => facts.target(id)?.stage === "failed").length;
   const isTooEarly = openedAt === undefined && !brakeApplies({ ended, failed: failed - failedCanaries });
-  const problem = isTooEarly ? undefined : brakeProblem(results, facts.change.title);
+  const problem = isTooEarly ? undefined : brakeProblem(results, facts.change);
   if (problem === undefined) return isBraked ? unheld(record) : record;
-  return { ...held(record, facts, "BrakeApplied", problem), brakedAfter: ended };
+  return { ...held(record, facts, "BrakeApplied", problem), ...brakeMark({ ended, failed }, latestResultMs) };
 }
 
 function waveFacts(record: RolloutRecord, facts: RolloutFacts): WaveFacts {
   const common = { ...facts, soakMs: soakMsOf(facts), deferralMs: facts.defaultSoakMs, overdueMs: facts.defaultSoakMs };
-  if (record.openedAt !== undefined) return { ...common, isItsTurn: () => true };
+  // During a pause nobody can start, and the search for somebody who can would go through the whole fleet.
+  const inLine: WaveFacts["inLine"] = (cohort, line) =>
+    facts.change.settings.paused && line !== "taken" ? [] : facts.inLine(cohort, line);
+  if (record.openedAt !== undefined) return { ...common, inLine, isItsTurn: () => true };
   const { members } = listedIn(record);
   return {
     ...common,
@@ -290,7 +304,7 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
   if (record.cohorts === undefined && record.openedAt !== undefined) return record;
   const facts = waveFacts(record, rolloutFacts);
   const followed = followWaves(record.cohorts ?? [], facts);
-  const isOwnHold = record.hold?.reason === "WaveFailed";
+  const isOwnHold = isWaveHold(record);
   if ((stopsAttempts(record) && !isOwnHold) || (record.dying ?? 0) >= BRAKE_FAILURES_MIN) {
     return { ...record, cohorts: followed };
   }
@@ -299,10 +313,11 @@ function judgeWaves(record: RolloutRecord, rolloutFacts: RolloutFacts): RolloutR
       (isOwnHold || !isAwaited(followed, facts) ? failedSoak(followed, facts) : undefined)
     : undefined;
   if (failed === undefined) return { ...isOwnHold ? unheld(record) : record, cohorts: advanceWaves(followed, facts) };
-  const { cohorts, number, places, unlucky } = failed;
-  const message = `${unlucky.length} of ${places} devices in wave ${number} of ${cohorts.join(" and ")} ` +
-    `failed, restarted or fell silent (${partialList(unlucky.slice(0, NAMED_MAX), unlucky.length)})`;
-  return held({ ...record, cohorts: followed }, rolloutFacts, "WaveFailed", message, unlucky[0]);
+  const { cohorts, devices, number, places, reason } = failed;
+  const what = reason === "WaveStuck" ? "have not finished within an hour" : "failed, restarted or fell silent";
+  const message = `${devices.length} of ${places} devices in wave ${number} of ${cohorts.join(" and ")} ` +
+    `${what} (${partialList(devices.slice(0, NAMED_MAX), devices.length)})`;
+  return held({ ...record, cohorts: followed }, rolloutFacts, reason, message, devices[0]);
 }
 
 function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
@@ -325,7 +340,7 @@ function assignSlots(record: RolloutRecord, facts: RolloutFacts): string[] {
   // A device that was silent may come back in the middle of its upgrade.
   fill(facts.underWay, IN_FLIGHT_MAX, (id) => facts.target(id)?.stage === "underWay" && keeps(id));
   const offered = record.cohorts?.flatMap((cohort) => cohort.offered) ?? [];
-  for (const waiting of stopsAll(record) ? [] : [members, facts.queued, offered]) {
+  for (const waiting of stopsAll(record) ? [] : [members, settings.paused ? [] : facts.queued, offered]) {
     fill(waiting, maxInFlight, (id) => uses(id) || isAdmitted(id, ["open", "Queued"]));
   }
   return [...slots];
@@ -348,6 +363,6 @@ function held(
   return { ...record, hold: defined({ id, reason, device, message: bounded(message) }) };
 }
 
-function unheld({ hold: _hold, brakedAfter: _brakedAfter, ...record }: RolloutRecord): RolloutRecord {
+function unheld({ hold: _hold, brakedAfter: _after, brakedOn: _on, ...record }: RolloutRecord): RolloutRecord {
   return record;
 }

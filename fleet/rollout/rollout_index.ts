@@ -32,6 +32,12 @@ export class RolloutIndex {
   readonly #lists = new Map<string, Map<string, number>>();
   /** Every cohort that has been seen. There are only a few. */
   readonly #cohorts = new Set<string>();
+  #latestResultMs = 0;
+
+  /** When the latest result of any rollout was reported. */
+  get latestResultMs(): number {
+    return this.#latestResultMs;
+  }
 
   /** Adds a device, or removes it with the entry that added it. */
   set(id: string, { cohort, ended, life, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
@@ -43,6 +49,7 @@ export class RolloutIndex {
     if (taken !== undefined) list(`${own} taken ${taken}`);
     if (taken !== undefined) list(`/taken ${taken}`);
     if (ended !== undefined) list(`${own} ended ${ended.identity}`);
+    this.#latestResultMs = Math.max(this.#latestResultMs, ended?.atMs ?? 0);
     if (ended?.isToBlame) list(`${own} failed ${ended.identity}`);
   }
 

@@ -15,7 +15,7 @@ import { digest, release } from "../../testing/samples/operator_samples.ts";
 import { releaseChange } from "../releases/rollout.ts";
 import { brakeApplies } from "./brake.ts";
 import type { Target } from "./canaries.ts";
-import { currentRollout, nextRollout, rolloutSummary } from "./rollout.ts";
+import { currentRollout, nextRollout, type RolloutFacts, rolloutSummary } from "./rollout.ts";
 
 const RELEASE = release({ name: "r", maxInFlight: IN_FLIGHT_MAX, soakSeconds: SOAK_MAX_S });
 
@@ -24,7 +24,7 @@ function longIds(count: number): string[] {
 }
 
 /** The rollout of a fleet in which every device is a canary, and soaks. */
-function soaking(fleetSize: number) {
+function soaking(fleetSize: number, facts: Partial<RolloutFacts> = {}) {
   const target: Target = {
     stage: "done",
     slot: undefined,
@@ -52,8 +52,21 @@ function soaking(fleetSize: number) {
     uncounted: new Set(),
     underWay: [],
     queued: [],
+    ...facts,
   });
 }
+
+Deno.test("a step of a paused rollout does not go through the devices that wait", () => {
+  const asked: string[] = [];
+  const { cohorts } = soaking(0, {
+    change: releaseChange(release({ name: "r", maxInFlight: 5, paused: true })),
+    cohorts: ["x86_64 compiled"],
+    inLine: (_cohort, line) => line === "taken" ? [] : ["waiting"],
+    queued: ["queued"],
+    target: (id) => void asked.push(id),
+  });
+  assertEquals([cohorts?.length, asked], [1, []]);
+});
 
 Deno.test("the brake needs three failures, and a failure rate above 10%", () => {
   const applies = (failed: number, ended: number) => brakeApplies({ ended, failed });

@@ -11,7 +11,7 @@ export const SOON_AFTER_MS = 3_600_000;
 
 /**
  * How a device fares on what it runs. It comes from stored documents alone, so that every operator sees the same. A
- * device that says nothing about any change, because it is on hold or in the middle of one, has none.
+ * device that says nothing about any change, because it is on hold or online in the middle of one, has none.
  */
 export interface Life {
   readonly cohort: string;

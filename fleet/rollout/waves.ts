@@ -19,6 +19,8 @@ const UNKNOWN_ARCHITECTURE = "unknown";
 const SLOW_ONE_IN = 5;
 /** It widens although one in this many has been unlucky. If the change is to blame, the brake acts sooner. */
 const UNLUCKY_ONE_IN = 2;
+/** How long an online device may take before its wave stops counting on it, in ms: longer than a slow download. */
+const LATE_AFTER_MS = 3_600_000;
 
 /** Devices that have taken the change, that wait and could start now, or that wait and are offline. */
 export type WaveLine = "taken" | "ready" | "offline";
@@ -116,9 +118,21 @@ function unluckyOf(cohort: Cohort, facts: WaveFacts): string[] {
   return cohort.started.filter((id) => judge(cohort, id, facts).state === "unlucky");
 }
 
-/** Lets every wave do without the devices that are unlucky now. */
+/** Nothing is known to be wrong with these devices, but they have had their attempt for too long. */
+function lateOf({ offered, started }: Cohort, { nowMs, target }: WaveFacts): string[] {
+  return [...offered, ...started].filter((id) => {
+    const { deferral, isOnHold, isOnline, stage, toldAtMs = nowMs } = target(id) ?? {};
+    const isExpected = isOnline && !isOnHold && deferral === undefined && (stage === "due" || stage === "underWay");
+    return isExpected && nowMs - toldAtMs >= LATE_AFTER_MS;
+  });
+}
+
+/** Lets every wave do without the devices that are unlucky or late now. */
 export function excuseUnlucky(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
-  return cohorts.map((cohort) => ({ ...cohort, excused: unluckyOf(cohort, facts).length }));
+  return cohorts.map((cohort) => ({
+    ...cohort,
+    excused: unluckyOf(cohort, facts).length + lateOf(cohort, facts).length,
+  }));
 }
 
 /**
@@ -208,28 +222,38 @@ function* waiting(cohort: Cohort, line: "ready" | "offline", facts: WaveFacts): 
   }
 }
 
-/** A wave that has too many unlucky devices to widen, while others wait for it. */
+/** A wave that has too many unlucky or late devices to widen, while others wait for it. */
 export interface FailedWave {
+  readonly reason: "WaveFailed" | "WaveStuck";
   readonly cohorts: readonly string[];
   readonly number: number;
   readonly places: number;
-  readonly unlucky: readonly string[];
+  /** The unlucky ones, or the late ones if it is stuck. */
+  readonly devices: readonly string[];
 }
 
 export function failedWave(cohorts: readonly Cohort[], facts: WaveFacts): FailedWave | undefined {
   for (const cohort of cohorts) {
     if (roomIn(cohort, cohorts) > 0) continue;
     const wave = sharing(cohort, cohorts).filter((member) => placesOf(member).length > 0);
-    if (wave.some((member) => canSpare(member, unluckyOf(member, facts).length, UNLUCKY_ONE_IN))) continue;
+    const viable = wave.filter((member) => canSpare(member, unluckyOf(member, facts).length, UNLUCKY_ONE_IN));
+    if (viable.some((member) => !isStuck(member, facts))) continue;
     if (waiting(cohort, "ready", facts).next().done) continue;
+    const [reason, devicesOf] = viable.length > 0 ? ["WaveStuck", lateOf] as const : ["WaveFailed", unluckyOf] as const;
     return {
+      reason,
       cohorts: wave.map(({ name }) => name),
       number: cohort.wave,
       places: wave.flatMap(placesOf).length,
-      unlucky: wave.flatMap((member) => unluckyOf(member, facts)),
+      devices: wave.flatMap((member) => devicesOf(member, facts)),
     };
   }
   return undefined;
+}
+
+function isStuck(cohort: Cohort, facts: WaveFacts): boolean {
+  const late = lateOf(cohort, facts).length;
+  return late > 0 && !canSpare(cohort, late + unluckyOf(cohort, facts).length, SLOW_ONE_IN);
 }
 
 export function isAwaited(cohorts: readonly Cohort[], facts: WaveFacts): boolean {
@@ -248,7 +272,8 @@ export function failedSoak(cohorts: readonly Cohort[], facts: WaveFacts): Failed
   const fallen = first.reduce((left, { excused = 0 }) => left - excused, unlucky.length);
   const isMost = cohorts.every(({ wave }) => wave === 1) && 2 * fallen > cohorts.flatMap(placesOf).length;
   if (fallen < BRAKE_FAILURES_MIN && !isMost) return undefined;
-  return { cohorts: first.map(({ name }) => name), number: 1, places: first.flatMap(placesOf).length, unlucky };
+  const places = first.flatMap(placesOf).length;
+  return { reason: "WaveFailed", cohorts: first.map(({ name }) => name), number: 1, places, devices: unlucky };
 }
 
 /** How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already. */

@@ -89,6 +89,34 @@ Deno.test("a device that is stuck in its startup gives up its place", () => {
   assertEquals([fleet.step(), fleet.step()], [4, 90]);
 });
 
+for (const stage of ["due", "underWay"] as const) {
+  Deno.test(`a wave is held if over a fifth of its devices are still ${stage} after an hour`, () => {
+    const stuck = (count: number) => {
+      const fleet = new Fleet({ "x86_64 script": 200 });
+      fleet.step((_, index) => index < count ? { stage, toldAtMs: 0 } : { ...DONE, heartbeatAtMs: Infinity });
+      fleet.nowMs = 3_599_999;
+      fleet.step(() => ({}));
+      assertEquals(fleet.record?.hold, undefined);
+      fleet.nowMs++;
+      return fleet;
+    };
+    const state = (fleet: Fleet) => {
+      const starting = fleet.step(() => ({}));
+      return [fleet.record?.hold?.reason, fleet.record?.cohorts?.[0]?.wave, starting];
+    };
+    const told = stage === "due" ? 3 : 0;
+    assertEquals(state(stuck(2)).slice(0, 2), [undefined, 2]);
+    const [accepted, recovered] = [stuck(3), stuck(3)];
+    for (const fleet of [accepted, recovered]) assertEquals(state(fleet), ["WaveStuck", 1, told]);
+    accepted.proceed();
+    assertEquals(state(accepted), [undefined, 2, 90 + told]);
+    for (const [id, target] of recovered.targets) {
+      if (target.toldAtMs === 0) recovered.targets.set(id, { ...target, ...DONE, heartbeatAtMs: Infinity });
+    }
+    assertEquals(state(recovered), [undefined, 2, 90]);
+  });
+}
+
 Deno.test("proceeding admits the next wave, not everybody", () => {
   const fleet = new Fleet({ "x86_64 script": 2_000 });
   fleet.step(() => FAILED);

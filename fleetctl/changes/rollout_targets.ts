@@ -14,7 +14,7 @@ import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
 import { processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
-import { targetOf } from "../../fleet/releases/rollout.ts";
+import { type DeviceView, targetOf } from "../../fleet/releases/rollout.ts";
 import type { StagedResource } from "../../fleet/resource_store.ts";
 import { isCanary, type Target } from "../../fleet/rollout/canaries.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -27,11 +27,11 @@ export interface RolloutSource {
   /** By device id. This and `good` are empty for a release. */
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
   readonly good: readonly DesiredDeployment[];
-  /** Of the devices that are soaking. */
+  /** Of the devices that are soaking, or that a stuck wave waits for. */
   readonly vitals: ReadonlyMap<string, Vitals>;
 }
 
-type Vitals = Pick<Target, "heartbeatAtMs" | "process">;
+type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
 
 const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), good: [], vitals: new Map() };
 
@@ -76,13 +76,21 @@ async function readSource(fleet: FleetAccess, { kind, metadata }: StagedResource
   const good = kind === "FleetDeployment" ? (await fleet.goodWorkloads(metadata.name, deploymentId)).found : [];
   const soaking = [...record?.members ?? [], ...record?.cohorts?.flatMap(({ soaks }) => soaks) ?? []]
     .filter(({ soak }) => soak !== undefined);
-  const vitals = await Promise.all(soaking.map(async ({ id }) => [id, await readVitals(fleet, id)] as const));
+  const stuck = kind === "AgentRelease" && record?.hold?.reason === "WaveStuck" ? record.cohorts ?? [] : [];
+  const ids = new Set([
+    ...soaking.map(({ id }) => id),
+    ...stuck.flatMap(({ offered, started }) => [...offered, ...started]),
+  ]);
+  const vitals = await Promise.all(Array.from(ids, async (id) => [id, await readVitals(fleet, id)] as const));
   return { record, good, entries: new Map(entries.map((entry) => [entry.deviceId, entry])), vitals: new Map(vitals) };
 }
 
 async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
-  const [info, beat] = await Promise.all([fleet.info(id), fleet.heartbeat(id)]);
+  const [info, beat, intent] = await Promise.all([fleet.info(id), fleet.heartbeat(id), fleet.upgradeIntent(id)]);
   return {
+    intent: intent.kind === "value"
+      ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs }
+      : undefined,
     heartbeatAtMs: beat.kind === "value" ? beat.receivedAtMs : undefined,
     process: info.kind === "value" ? { id: processNumber(info.value), sinceMs: info.receivedAtMs } : undefined,
   };

@@ -23,6 +23,7 @@ import {
   type DesiredPlan as Plan,
   firstGeneration,
   type HeldDesired,
+  losesGeneration,
   nextGeneration,
   planEntries,
 } from "../../fleet/deployments/desired_plan.ts";
@@ -133,6 +134,11 @@ export class DesiredStateReconciler {
     if (!await this.#deploymentsMatchStore(plan)) throw LOST_RACE;
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
+    const { generation } = this.#cache.held(id);
+    if (generation !== null && losesGeneration(plan, this.#cache.reports(id))) {
+      const uncache = () => this.#cache.putGeneration(id, null);
+      isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
+    }
     for (const { deployment: { uid, name }, entry, revision } of plan.puts) {
       const { bytes, content } = this.#encoded(entry);
       const written = await compareAndSet(desired, desiredEntryKey(id, uid), bytes, revision);

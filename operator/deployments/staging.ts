@@ -31,7 +31,7 @@ import { unprovenState } from "../../fleet/rollout/conditions.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { silentSinceMs } from "../../fleet/rollout/survival_index.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
-import { gateOf } from "../../fleet/rollout/gate.ts";
+import { gateOf, listedIn } from "../../fleet/rollout/gate.ts";
 import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
@@ -88,7 +88,8 @@ export class Staging {
     const { name, resource } = known;
     const [deployment, view, id] = [this.staged(known), this.#view(known, device), device.metadata.name];
     const entrant = deploymentEntrant(deployment, view);
-    const gate = gateOf(this.rollouts.of(resource), resource.spec, id, entrant);
+    const record = this.rollouts.of(resource);
+    const gate = gateOf(record, resource.spec, id, entrant);
     const turn = {
       ...entrant,
       name,
@@ -99,7 +100,8 @@ export class Staging {
       isQueued: gate === "Queued",
     };
     const isUncounted = this.#cache.held(id).generation === null;
-    return { turn, assignment: turn.isOnHold ? {} : assignWorkload(deployment, { ...view, gate, isUncounted }) };
+    const facts = { ...view, gate, isUncounted, hasTaken: record !== undefined && listedIn(record).taken.has(id) };
+    return { turn, assignment: turn.isOnHold ? {} : assignWorkload(deployment, facts) };
   }
 
   /** Advances the rollout. See {@link Reconcile}. */

@@ -121,7 +121,7 @@ export class Devices implements DeviceAccess {
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
     const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
-    const id = info?.value?.process;
+    const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
     return {
       status: this.#plan(documents, device, { names }, false).status,
       hasCanaryLabel: isCanary(device.metadata),
@@ -130,6 +130,7 @@ export class Devices implements DeviceAccess {
         : { id, boot: info?.value?.boot, sinceMs: Math.max(info?.receivedAtMs ?? 0, report?.receivedAtMs ?? 0) },
       heartbeatAtMs: beat?.receivedAtMs,
       reportRevision: report?.revision,
+      intent: intent?.value ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs } : undefined,
     };
   }
 

@@ -18,7 +18,7 @@ import {
 } from "../../fleet/conditions.ts";
 import { releaseSnapshots } from "../../fleet/releases/history.ts";
 import { type TargetCounts, targetState, type UpdaterCounts } from "../../fleet/releases/release_counts.ts";
-import { type DeviceView, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
+import { type DeviceView, entrantOf, releaseChange, targetOf } from "../../fleet/releases/rollout.ts";
 import { heldCondition, holdInForce, stalledByHold, unproven, unprovenState } from "../../fleet/rollout/conditions.ts";
 import { totalOf } from "../../fleet/rollout/brake.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
@@ -71,10 +71,8 @@ export class Releases {
       change: releaseChange,
       read: (name) => store.get("AgentRelease", name),
       hasTargets: (release) => !fleet.targetsOf(release).next().done,
-      isReturn: ({ spec }) =>
-        Iterator.from(fleet.counts.devices).some(({ status }) =>
-          spec.artifacts.some(({ sha256 }) => status?.goodBinaries?.includes(sha256))
-        ),
+      isReturn: (release) =>
+        fleet.targetsOf(release).some(({ status = {} }) => entrantOf(release, status).hasRunBefore),
       reach: (name) => fleet.devicesIn(fleet.release(name)?.spec.allowedGroups ?? []),
       target: (name, id) => targetOf(fleet.release(name), devices().view(id)),
       readTarget: async (name, id) => targetOf(fleet.release(name), await devices().readView(id)),

@@ -251,6 +251,7 @@ export class Rollouts<R extends Resource> {
       target,
       retirement: (id) => fleet.device(id)?.device?.spec.retired,
       results: (identities, sinceMs) => index.results(name, identities, sinceMs),
+      latestResultMs: index.latestResultMs,
       uncounted: new Set(),
       underWay: index.inLine(name, "underWay"),
       queued: index.inLine(name, "queued"),

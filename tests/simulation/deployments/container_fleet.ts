@@ -7,7 +7,7 @@
 import { assert } from "@std/assert";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
-import type { FleetDeployment, FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
+import type { DeploymentReason, FleetDeployment, FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -32,6 +32,10 @@ interface Host {
 }
 
 export class ContainerFleet extends SimulatedFleet {
+  /** What the devices report, whatever they run. */
+  failure: DeploymentReason | undefined;
+  /** Devices that begin to change to the image `cut`, and are never heard from again. */
+  readonly fragile = new Set<string>();
   readonly #hosts = new Map<string, Host>();
 
   /** Creates the deployment, or changes these fields of it. */
@@ -120,12 +124,16 @@ export class ContainerFleet extends SimulatedFleet {
     }
     if (entry === undefined || key === undefined) return;
     const hasCrashed = tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS;
-    const reason = tag === "missing" ? "ImageUnavailable" : hasCrashed ? "ContainerRestarts" : undefined;
+    const reason = tag === "missing" ? "ImageUnavailable" : hasCrashed ? "ContainerRestarts" : this.failure;
+    const isCutOff = tag === "cut" && this.fragile.has(id);
+    if (isCutOff) Object.assign(this.devices.find((device) => device.id === id) ?? {}, { isOnline: false });
     const { deploymentId, generation, name } = entry;
     const state = `${generation} ${reason}`;
     if (host.reported?.state !== state) {
       const at = new Date(nowMs).toISOString();
-      const result = reason === undefined ? { phase: "ready" } : { phase: "failed", reason, error: `app: ${reason}` };
+      const result = reason === undefined
+        ? { phase: isCutOff ? "pending" : "ready" }
+        : { phase: "failed", reason, error: `app: ${reason}` };
       const document = {
         schema: 1,
         deviceId: id,

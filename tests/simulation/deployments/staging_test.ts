@@ -3,8 +3,10 @@ import { type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
 import { historyFilter } from "../../../contracts/history.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { presentEntry } from "../../../fleet/deployments/entries.ts";
+import { changeFields } from "../../../fleetctl/changes/write.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
+import { settle } from "../../../testing/fakes/fake_clock.ts";
 import { type ContainerFleet, containerTest as test, image, WEB } from "./container_fleet.ts";
 
 /** Starts an operator, and rolls the image `a` out to this many more devices. */
@@ -137,6 +139,26 @@ test("a workload that fails after it was good gives way to the one before it", a
   assertEquals(records.filter(({ good }) => good).map(({ generation }) => generation), [1]);
 });
 
+test("a good workload that was undone does not come back while the next change is held", async (world) => {
+  await world.add("c1");
+  await start(world, 2);
+  const [, away] = world.devices;
+  assert(away !== undefined);
+  const hold = { reason: "site visit", until: "2999-01-01T00:00:00.000Z" };
+  await changeFields("hold", world.store, "Device", away.id, () => ({ hold }));
+  await world.deploy(image("b"));
+  await world.run(20);
+  assertEquals((await world.deployment()).status?.lastGoodGeneration, 2);
+  await world.deploy({ ...image("a"), paused: true });
+  await world.run(2);
+  await world.deploy({ ...image("missing"), paused: false });
+  await world.untilCondition("Held CanaryFailed");
+  await world.edit(away.id, {});
+  await world.add("joiner");
+  await world.run(4);
+  assertEquals([world.pastOf(away.id), world.pastOf("joiner")], ["a", "a"]);
+});
+
 test("a restore reverts no device that took the change after the backup, even if it is offline", async (world) => {
   await world.add("c1");
   const { stop } = await start(world, 2);
@@ -160,6 +182,42 @@ test("a restore reverts no device that took the change after the backup, even if
   away.isOnline = true;
   await world.run(4);
   assertEquals(world.pasts, { "a b": 3 });
+});
+
+test("a device keeps a paused change if its entry and its report are lost", async (world) => {
+  await world.add("c1");
+  const { stop } = await start(world, 2);
+  await world.deploy({ ...image("b"), soakSeconds: 600 });
+  await world.run(4);
+  await world.deploy({ paused: true });
+  await world.run(2);
+  await stop();
+  await world.lose(BUCKETS.desiredState, BUCKETS.deploymentStatus);
+  await world.operator();
+  await world.clock.advance(1_000);
+  await settle();
+  await world.run(4);
+  assertEquals(world.pasts, { "a": 2, "a b": 1 });
+});
+
+test("a device that loses its place after a data loss keeps its containers when it returns", async (world) => {
+  const { stop } = await start(world, 2);
+  const [, away] = world.devices;
+  assert(away !== undefined);
+  away.isOnline = false;
+  await world.run(10);
+  await stop();
+  await remove(world);
+  await world.lose(BUCKETS.desiredState, BUCKETS.deploymentStatus, BUCKETS.releaseRollout, BUCKETS.deviceHeartbeat);
+  await world.deploy(image("a"));
+  await world.operator();
+  await world.run(4);
+  assert((await documents(world, BUCKETS.desiredState, `${away.id}.*`)).some(({ name }) => name === WEB));
+  await world.deploy({ paused: true });
+  await world.run(3);
+  away.isOnline = true;
+  await world.run(4);
+  assertEquals(world.pasts, { a: 2 });
 });
 
 test("maxInFlight lets one device change at a time", async (world) => {

@@ -50,6 +50,15 @@ test("a finished release whose devices fall silent is held for newcomers, until 
   assertEquals(world.reached.length, 4);
 });
 
+test("a version that takes four in ten devices down in the middle of the upgrade gets no second wave", async (world) => {
+  await world.addMany(4, { isFragile: true });
+  await world.addMany(8);
+  await world.apply();
+  await world.operator();
+  assertMatch(await world.until("DevicesSilent"), /^4 of 10 devices fell silent/);
+  assertEquals(world.reached.length, 10);
+});
+
 test("a retry does not clear the deaths, and proceeding does", async (world) => {
   setOnline((await finished(world)).devices, false);
   await world.until("DevicesSilent");

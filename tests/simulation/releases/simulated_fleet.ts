@@ -29,6 +29,8 @@ export class ModelDevice {
   /** It starts this version, which never gets ready, and rolls back. */
   rollsBack: string | undefined;
   failureReason: string | undefined;
+  /** Whether starting a new version takes it down for good. */
+  isFragile = false;
   upgradeS = 1;
   version = "1.0.0";
   /** Only a newer agent reports it. */
@@ -90,6 +92,10 @@ export class ModelDevice {
 
   #finish(attempt: AgentUpgradeAttempt): void {
     this.running = undefined;
+    if (this.isFragile) {
+      this.isOnline = false;
+      return this.#report(attempt, "starting");
+    }
     if (this.failure !== undefined) {
       return this.#report(attempt, "failed", { failureClass: this.failure, reason: this.failureReason, error: "bad" });
     }

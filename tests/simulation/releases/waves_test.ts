@@ -172,6 +172,19 @@ test("devices go back at once to a binary that they ran well, although the canar
   assertEquals((await world.release()).status?.rollout?.hold, undefined);
 });
 
+test("a release waits for its canaries if only devices outside its targets have run it before", async (world) => {
+  const veteran = await world.add("veteran");
+  await start(world, { soakSeconds: 0 });
+  await world.until("AllCurrent");
+  await world.apply(NEXT);
+  await world.until("AllCurrent");
+  await world.edit(veteran.id, {}, ["lab"]);
+  await world.add("c1", { isOnline: false });
+  await world.run(3);
+  await world.apply(FIRST);
+  await world.until("NoCanaryOnline");
+});
+
 test("the brake stops devices that go back", async (world) => {
   const devices = await world.addMany(6, { binarySha256: digest("0") });
   await start(world);
