@@ -15,7 +15,9 @@ import { ARTIFACT_MAX_BYTES } from "../../../contracts/limits.ts";
 import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
+import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
 import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
+import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
 
@@ -45,72 +47,77 @@ async function build(outDir: string, version: string, ...args: string[]): Promis
 }
 
 Deno.test({
-  name: `a compiled agent of either architecture is below the limit and identifies itself${skipped}`,
+  name: `compiled programs${skipped}`,
   ignore,
-  fn: async () => {
-    const directory = await Deno.makeTempDir();
-    try {
-      const artifacts = await build(join(directory, "release"), "1.0.0", "fleet-agent");
-      assertEquals(artifacts.map(({ architectures: [arch] }) => arch), ["x86_64", "aarch64"]);
-      for (const { architectures: [arch], path, run, sha256, sizeBytes } of artifacts) {
-        const index = await Deno.readFile(join(directory, "release", `${path}.blocks`));
-        assertEquals(decodeBlockIndex(index, { sha256, maxBytes: sizeBytes }).sizeBytes, sizeBytes);
-        assertLess(sizeBytes, ARTIFACT_MAX_BYTES);
-        assertEquals(run, arch === Deno.build.arch ? "native" : "emulated");
-        assertMatch(path, new RegExp(`^bin/${arch}/`));
-      }
-      assertMatch(await Deno.readTextFile(join(directory, "release", "SHA256SUMS")), / bin\/aarch64\/LARGE-PAGES\n/);
-      const again = await build(join(directory, "again"), "1.0.0", "fleet-agent", `--arch=${Deno.build.arch}`);
-      const first = artifacts.find(({ run }) => run === "native");
-      assertEquals(again.map(({ sha256 }) => sha256), [first?.sha256]);
-    } finally {
-      await Deno.remove(directory, { recursive: true });
-    }
+  fn: async (t) => {
+    await using folder = await tempFolder();
+    const release = join(folder.dir, "native");
+    const [agent] = await build(release, "1.0.0", "fleet-agent", "fleet-updater", `--arch=${Deno.build.arch}`);
+    assert(agent?.program === "fleet-agent");
+    await t.step(
+      "an agent of either architecture is below the limit, identifies itself and is reproducible",
+      () => checkArchitectures(join(folder.dir, "both"), agent),
+    );
+    await t.step(
+      "a device goes from them to the script form and back",
+      () => checkForms(join(release, "bin", Deno.build.arch)),
+    );
   },
 });
 
-Deno.test({
-  name: `a device goes from compiled programs to the script form and back${skipped}`,
-  ignore,
-  fn: async () => {
-    await using fleet = await Fleet.start({ deviceIds: [], foreignDeviceIds: [DEVICE_ID] });
-    const releases = new Map<string, string>();
-    for (
-      const [version, ...programs] of [["1.0.0", "fleet-agent", "fleet-updater"], ["1.2.0", "fleet-agent"]] as const
-    ) {
-      const release = `${fleet.directory}/release-${version}`;
-      await build(release, version, ...programs, `--arch=${Deno.build.arch}`);
-      releases.set(version, `${release}/bin/${Deno.build.arch}`);
-    }
-    const script = await buildScript({
-      program: "fleet-agent",
-      version: "1.1.0",
-      outPath: `${fleet.directory}/script`,
-    });
-    const device = await FleetDevice.create({
-      id: DEVICE_ID,
-      root: `${fleet.directory}/d`,
-      servers: [fleet.server.url],
-      password: fleet.passwords.get(DEVICE_ID) ?? "",
-      agent: { version: "1.0.0", path: `${releases.get("1.0.0")}/fleet-agent` },
-      updater: [`${releases.get("1.0.0")}/fleet-updater`],
-      artifactCaFile: fleet.artifactCaFile,
-      agentBounds: FAST_AGENT,
-      updaterBounds: FAST_UPDATER,
-    });
-    device.startUpdater();
-    try {
-      await untilRuns(fleet, "1.0.0", "compiled");
-      await upgrade(fleet, "1.1.0", script.path);
-      await untilRuns(fleet, "1.1.0", "script");
-      await upgrade(fleet, "1.2.0", `${releases.get("1.2.0")}/fleet-agent`);
-      await untilRuns(fleet, "1.2.0", "compiled");
-      assertEquals(await device.selectedVersion(), "1.2.0");
-    } finally {
-      await device.stop();
-    }
-  },
-});
+async function checkArchitectures(release: string, builtBefore: ReleaseArtifact): Promise<void> {
+  const artifacts = await build(release, "1.0.0", "fleet-agent");
+  assertEquals(artifacts.map(({ architectures: [arch] }) => arch), ["x86_64", "aarch64"]);
+  for (const { architectures: [arch], path, run, sha256, sizeBytes } of artifacts) {
+    const index = await Deno.readFile(join(release, `${path}.blocks`));
+    assertEquals(decodeBlockIndex(index, { sha256, maxBytes: sizeBytes }).sizeBytes, sizeBytes);
+    assertLess(sizeBytes, ARTIFACT_MAX_BYTES);
+    assertEquals(run, arch === Deno.build.arch ? "native" : "emulated");
+    assertMatch(path, new RegExp(`^bin/${arch}/`));
+  }
+  assertMatch(await Deno.readTextFile(join(release, "SHA256SUMS")), / bin\/aarch64\/LARGE-PAGES\n/);
+  assertEquals(artifacts.find(({ run }) => run === "native")?.sha256, builtBefore.sha256);
+}
+
+/** @param bin Has the agent and the updater of 1.0.0 */
+async function checkForms(bin: string): Promise<void> {
+  await using fleet = await Fleet.start({ deviceIds: [], foreignDeviceIds: [DEVICE_ID] });
+  const outPath = `${fleet.directory}/compiled`;
+  await buildLabProgram({
+    program: "fleet-agent",
+    version: "1.2.0",
+    form: "compiled",
+    outPath,
+    denoPath: Deno.execPath(),
+  });
+  const script = await buildScript({
+    program: "fleet-agent",
+    version: "1.1.0",
+    outPath: `${fleet.directory}/script`,
+  });
+  const device = await FleetDevice.create({
+    id: DEVICE_ID,
+    root: `${fleet.directory}/d`,
+    servers: [fleet.server.url],
+    password: fleet.passwords.get(DEVICE_ID) ?? "",
+    agent: { version: "1.0.0", path: `${bin}/fleet-agent` },
+    updater: [`${bin}/fleet-updater`],
+    artifactCaFile: fleet.artifactCaFile,
+    agentBounds: FAST_AGENT,
+    updaterBounds: FAST_UPDATER,
+  });
+  device.startUpdater();
+  try {
+    await untilRuns(fleet, "1.0.0", "compiled");
+    await upgrade(fleet, "1.1.0", script.path);
+    await untilRuns(fleet, "1.1.0", "script");
+    await upgrade(fleet, "1.2.0", outPath);
+    await untilRuns(fleet, "1.2.0", "compiled");
+    assertEquals(await device.selectedVersion(), "1.2.0");
+  } finally {
+    await device.stop();
+  }
+}
 
 async function untilRuns(fleet: Fleet, version: string, form: string): Promise<void> {
   const bucket = await fleet.bus.bucket(BUCKETS.deviceInfo);
