@@ -2,6 +2,7 @@
 import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { keptScript } from "../../testing/builds/kept_script.ts";
 import { parseLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { succeeds } from "../../testing/fleetctl/run_command.ts";
 import { Fleet } from "../../testing/fleet/fleet.ts";
 import { FleetctlProgram } from "../../testing/fleetctl/fleetctl_program.ts";
 import { FIRST_RELEASE, nameOf, testWithRelease } from "./earlier_release.ts";
@@ -134,15 +135,13 @@ testWithRelease(
   async ({ name, programs }) => {
     await using fleet = await Fleet.start({ deviceIds: [] });
     await new StoredRelease(name).putInto(fleet.bus);
-    const login = operatorLogin(fleet);
-    const today = await FleetctlProgram.create({ ...login, program: await keptScript("fleetctl") });
-    const earlier = await FleetctlProgram.create({ ...login, program: programs.fleetctl.path });
+    const earlier = await FleetctlProgram.create({ ...operatorLogin(fleet), program: programs.fleetctl.path });
     for (const line of [...READINGS, ...name === nameOf(FIRST_RELEASE) ? [] : LATER_READINGS]) {
-      const args = [...line.split(" "), "--output", "json"];
-      const [now, before] = await Promise.all(
-        [today, earlier].map(async (program) => read(await runWell(program, args))),
-      );
-      assertObjectMatch(now, before, line);
+      const [now, before] = await Promise.all([
+        succeeds(`--config ${earlier.configFile} ${line} --output json`),
+        runWell(earlier, [...line.split(" "), "--output", "json"]),
+      ]);
+      assertObjectMatch(read(now), read(before), line);
     }
   },
 );
