@@ -120,9 +120,11 @@ Deno.test("the next run restarts a service that was changed but not yet restarte
     const release = await world.release("2.0.0");
     const args = ["--from", release, "--switch-agent"];
     await world.live([...args, "--dry-run"]);
-    for (let killAt = 1;; killAt++) {
-      assert(killAt < 200);
-      assertEquals((await world.live(args, { killAt })).code, KILLED);
+    assertEquals((await world.live(args, { copies: true })).code, 0);
+    const calls = await world.calls();
+    for (let call = 1;; call++) {
+      assert(call <= calls);
+      await world.restore(call);
       const link = await Deno.readLink(world.device("/usr/local/bin/fleet-agent"));
       if (link.endsWith("-v2.0.0")) break;
     }
