@@ -18,6 +18,9 @@ import { fromSource } from "../../../testing/builds/from_source.ts";
 
 const test = sharedApiServer(installCrds);
 
+/** The size of the large fleet, in whole pages. Three have a first, a middle and a last one. */
+const DEVICES = Number(Deno.env.get("KUBE_DEVICES") ?? 3 * KUBE_PAGE_ITEMS);
+
 function devicesOf(access: ClusterAccess, options?: ClientOptions) {
   const client = new KubeClient(access, options);
   const path = collectionPath(access.namespace, "Device");
@@ -172,20 +175,25 @@ test("unread watches do not block requests", async (server) => {
   assertEquals((await devices.pages())[0]?.items.length, 13);
 });
 
-test("10,000 devices are listed in pages, and make no resource larger than 100 do", async (server) => {
+test("many devices are listed in pages, and make no resource larger than 100 do", async (server) => {
   await using fleet = await clusterFleet(server);
   const { store, world } = fleet;
-  const buckets = { specs: BUCKET_SPECS, fleetSize: 10_000, replicas: 1 };
+  const buckets = { specs: BUCKET_SPECS, fleetSize: DEVICES, replicas: 1 };
   await world.release("stable");
   await world.deployment("web");
-  const names = Array.from({ length: 10_000 }, (_, index) => `d${index}`);
+  const names = Array.from({ length: DEVICES }, (_, index) => `d${index}`);
   const sizesAt = async (targets: number) => {
     const stop = await fleet.operator("cluster", { buckets, statusWriteIntervalMs: 1_000 });
     const read = () => Promise.all([store.get("AgentRelease", "stable"), store.get("FleetDeployment", "web")]);
-    const isCounted = async () =>
-      (await read()).every((resource) =>
-        resource?.status?.targets === targets && !JSON.stringify(resource).includes("Placing")
-      );
+    // Both sizes are taken at the same stage of the rollouts: open, and with the deployment's first wave.
+    const isCounted = async () => {
+      const resources = await read();
+      return resources[1]?.status?.rollout?.waves?.length === 1 &&
+        resources.every((resource) =>
+          resource?.status?.targets === targets && resource.status.rollout?.openedAt !== undefined &&
+          !JSON.stringify(resource).includes("Placing")
+        );
+    };
     await waitUntil(`${targets} targets`, isCounted, 8 * WAIT_MS, 500);
     await stop();
     // Counts and versions have more digits, and nothing else may grow.
@@ -197,7 +205,10 @@ test("10,000 devices are listed in pages, and make no resource larger than 100 d
   await Promise.all(names.slice(0, 100).map(create));
   const sizes = await sizesAt(100);
   await server.copy(fleet.path("Device", "d0"), names.slice(100));
-  assertEquals(await sizesAt(10_000), sizes);
+  assertEquals(await sizesAt(DEVICES), sizes);
   using devices = devicesOf(fleet.access);
-  assertEquals((await devices.pages()).map(({ items }) => items.length), Array(20).fill(KUBE_PAGE_ITEMS));
+  assertEquals(
+    (await devices.pages()).map(({ items }) => items.length),
+    Array(DEVICES / KUBE_PAGE_ITEMS).fill(KUBE_PAGE_ITEMS),
+  );
 });
