@@ -10,7 +10,7 @@ import type { Logger } from "../../lib/log.ts";
 import { applyChange, type ChangeOptions, pullKeyOf } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
 import type { Ownership } from "./container_labels.ts";
-import { abandoned, begun, committed, type Observation, observed } from "./deployment_record.ts";
+import { abandoned, begun, committed, failedToGoBack, type Observation, observed } from "./deployment_record.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts } from "./deployment_view.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
@@ -88,7 +88,7 @@ export class DeploymentChanges {
    * Takes over a plan's records, and cancels the trials of what is no longer desired.
    *
    * @param trials Those that ran when the containers were listed; the plan is stale for their deployments
-   * @returns whether a workload is now to be taken back, which takes another plan
+   * @returns whether a workload is now, or no longer, to be taken back, which takes another plan
    */
   observe(
     held: HeldState,
@@ -104,9 +104,10 @@ export class DeploymentChanges {
     }
     for (const id of this.#records.keys()) if (!plan.deployments.has(id) && !trials.has(id)) this.#records.delete(id);
     let isTakenBack = false;
-    for (const [id, { record }] of plan.deployments) {
+    for (const [id, { change, record, revision }] of plan.deployments) {
       if (trials.has(id)) continue;
-      const next = observed(record, observationOf(slots.get(id) ?? [], restarts), clock.monotonicMs());
+      const kept = change?.isGoingBack && this.#failureOf(change) ? failedToGoBack(record, revision) : record;
+      const next = observed(kept, revision, observationOf(slots.get(id) ?? [], restarts), clock.monotonicMs());
       this.#records.set(id, next);
       if (next.takenBack === record.takenBack) continue;
       isTakenBack = true;
@@ -214,7 +215,13 @@ export class DeploymentChanges {
   ): DeploymentView[] {
     const changes = new Map(changesOf(plan, trials).map((change) => [change.deploymentId, change]));
     const changing = new Set([...changes.values()].flatMap(({ slots }) => slots));
-    const slots = slotsAfter(plan.slots, [...changes.values()].filter(({ isGoingBack }) => !isGoingBack))
+    // What is taken back must not count against a further change either.
+    const isTakenBack = (id: string) => {
+      const { takenBack } = this.#records.get(id) ?? {};
+      return takenBack !== undefined && takenBack.revision === plan.deployments.get(id)?.revision;
+    };
+    const shown = [...changes.values()].filter((change) => !change.isGoingBack || !isTakenBack(change.deploymentId));
+    const slots = slotsAfter(plan.slots, shown)
       .filter(({ owner: { deploymentId } }) => held.entries.has(deploymentId) || isRemoved(held, deploymentId));
     const replaced = new Map(plan.slots.map((slot) => [slot.key, slot]));
     const failureOf = (slot: SlotPlan) => {
@@ -238,9 +245,11 @@ export class DeploymentChanges {
       restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
       tried: (slot) => changing.has(slot) ? trials.has(slot.owner.deploymentId) : serving.tried(slot),
       pulling: (slot) => serving.pulling(changing.has(slot) ? { ...slot, key: pullKeyOf(slot) } : slot),
-    }).map((view) =>
-      plan.leftAlone.has(view.deploymentId) ? view : this.#amended(view, changes.get(view.deploymentId))
-    );
+    }).map((view) => isTakenBack(view.deploymentId) ? this.#amended(view, changes.get(view.deploymentId)) : view);
+  }
+
+  #failureOf({ slots }: ChangePlan): Problem | undefined {
+    return slots.flatMap((slot) => this.attempts.failureOf(slot) ?? [])[0];
   }
 
   /** Reports a workload that is taken back as failed, however well the previous one runs. */
@@ -257,7 +266,7 @@ export class DeploymentChanges {
         error: bounded(`${error}; rolled back to the previous workload${since}`),
       };
     }
-    const [failure] = change.slots.flatMap((slot) => this.attempts.failureOf(slot) ?? []);
+    const failure = this.#failureOf(change);
     const next = failure === undefined ? "going back to the previous workload" : `cannot go back: ${failure.error}`;
     return { ...view, phase: "failed", reason: "ContainerRestarts", error: bounded(`${error}; ${next}`) };
   }

@@ -116,7 +116,8 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   const { current, switching, takenBack } = kept;
   const isSame = current !== undefined && sameContainers(current, desired);
   const isWithdrawn = isSame && !desired.rollBack;
-  if (!isWithdrawn && takenBack?.revision === revisionOf(desired)) return kept;
+  const known = [takenBack?.revision, isGoingBack(kept) ? takenBack?.pending : undefined];
+  if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
   // There is nothing to change from: this is the first workload, or the containers were made without a record.
@@ -142,6 +143,12 @@ export function abandoned(record: DeploymentRecord): DeploymentRecord {
   return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
 }
 
+/** The record once going back has failed. It is tried again, unless that would keep a further change waiting. */
+export function failedToGoBack(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
+  const isInTheWay = desired !== undefined && record.takenBack?.pending === desired;
+  return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
+}
+
 /** The record of a switch whose new workload has passed its trial. */
 export function committed(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, name, takenBack } = record;
@@ -164,8 +171,17 @@ export interface Observation {
   readonly isSettled: boolean;
 }
 
-/** Notes the health of the workload in service, and decides whether to take it back. */
-export function observed(kept: DeploymentRecord, seen: Observation, nowMs: number): DeploymentRecord {
+/**
+ * Notes the health of the workload in service, and decides whether to take it back.
+ *
+ * @param desired Identifies the desired content and revision, if they are known
+ */
+export function observed(
+  kept: DeploymentRecord,
+  desired: string | undefined,
+  seen: Observation,
+  nowMs: number,
+): DeploymentRecord {
   if (kept.switching?.next !== undefined) return kept;
   const record = seen.isSettled ? defined({ ...kept, switching: undefined }) : kept;
   if (record.current === undefined) return record;
@@ -188,12 +204,13 @@ export function observed(kept: DeploymentRecord, seen: Observation, nowMs: numbe
   }
   if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
   const error = bounded(`${crashing}: kept crashing after the change`);
+  const revision = revisionOf(current);
   // If going back fails, it is tried again for as long as the crashes go on.
   return {
     ...record,
     current,
     watch: { endsMs: nowMs + WATCH_MS, containers },
-    takenBack: takenBack ?? { revision: revisionOf(current), error },
+    takenBack: takenBack ?? defined({ revision, error, pending: desired === revision ? undefined : desired }),
   };
 }
 

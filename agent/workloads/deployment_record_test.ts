@@ -74,6 +74,38 @@ storyTest("a crashing workload stays if the previous one no longer starts", asyn
   await until(world, "ready", 2 * WATCH_MS);
 });
 
+storyTest("a crashing workload is taken back while the image of its fix cannot be pulled", async (world) => {
+  await deploy(world, NEW);
+  world.engine.registry.clear();
+  desire(world, [app("api", "8")]);
+  await until(world, "ImageUnavailable");
+  await crash(world, "6", 2);
+  world.engine.restart(idOf(world, "ui"));
+  const reported = new Set<string | undefined>();
+  for (let step = 0; step < 120; step++) {
+    await world.clock.advance(250);
+    reported.add(view(world)?.phase === "failed" ? view(world)?.reason : view(world)?.phase);
+  }
+  assertEquals([runs(world), view(world)?.reason], [OLD_RUNS, "ImageUnavailable"]);
+  assertEquals(reported, new Set(["ImageUnavailable", "progressing"]));
+  publish(world);
+  await until(world, "ready", WATCH_MS);
+  await crash(world, "8");
+  assertEquals([runs(world), view(world)?.reason], [OLD_RUNS, "RolledBack"]);
+});
+
+storyTest("a pending fix goes ahead if the previous workload no longer starts", async (world) => {
+  await deploy(world, NEW);
+  world.engine.registry.clear();
+  world.engine.broken.set("web-1.cache_next", "no such path");
+  desire(world, [app("api", "8")]);
+  await crash(world, "6", 8);
+  assertEquals([runs(world), view(world)?.reason], [NEW_RUNS, "ImageUnavailable"]);
+  publish(world);
+  await crash(world, "6", 20);
+  assertEquals([runs(world), view(world)?.phase], [["api 8"], "ready"]);
+});
+
 storyTest("all images of the previous workload stay for an undo", async (world) => {
   await deploy(world, NEW);
   await world.clock.advance(2 * WATCH_MS);

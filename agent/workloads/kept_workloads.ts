@@ -139,7 +139,12 @@ const deploymentRecord = object({
     ),
   })),
   /** The content and revision that the device has taken back, or is taking back while `watch` is set. */
-  takenBack: optional(object({ revision: slotText, error: detail })),
+  takenBack: optional(object({
+    revision: slotText,
+    error: detail,
+    /** A further change that had arrived and not begun. It waits until the device has gone back; a later one does not. */
+    pending: optional(slotText),
+  })),
 });
 export type DeploymentRecord = Decoded<typeof deploymentRecord>;
 
