@@ -17,11 +17,13 @@ import {
 } from "../../contracts/deployment_rollout.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
-import type { Gate } from "../rollout/gate.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
+import { type Gate, isPastWaves, listedIn } from "../rollout/gate.ts";
 import type { Verdict } from "../rollout/verdict.ts";
 import { presentEntry } from "./entries.ts";
 import {
   deploymentChange,
+  deploymentEntrant,
   isGoodWorkload,
   isUntaken,
   ranWell,
@@ -41,8 +43,7 @@ export interface AssignmentFacts extends WorkloadView {
   readonly gate: Gate;
   /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
   readonly isUncounted: boolean;
-  /** Whether the rollout's record lists it among the devices that have taken the change. */
-  readonly hasTaken: boolean;
+  readonly record: RolloutRecord | undefined;
 }
 
 /** The workload of the devices that wait. There is none if the deployment has gone back to it, or is still at it. */
@@ -66,7 +67,7 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
   };
 
   if (entry === undefined && report?.generation !== undefined) {
-    const running = reportedWorkload(deployment, report.generation);
+    const running = reportedWorkload(deployment, report.generation, mayHaveChange(deployment, facts));
     const isPresent = running !== undefined && workloadIdentity(running) === deploymentChange(resource).identity;
     if (isPresent) return { put: running };
     if (!isOpen && facts.isUncounted) {
@@ -75,7 +76,9 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     }
   }
   if (isOpen && !hasChange && (device.status?.liveness === "Online" || canTakeBack(deployment, facts))) {
-    return { put: given(presentEntry(resource, workloadGeneration)), reliesOn: "open" };
+    // A report on that generation is from before a restore.
+    const generation = workloadGeneration + Number(workloadGeneration === report?.generation);
+    return { put: given(presentEntry(resource, generation)), reliesOn: "open" };
   }
   // A device that has lost its place must not start when it comes back.
   if (isClosed && isUntaken(facts) && !isGoodWorkload(deployment, entry?.version)) {
@@ -95,7 +98,7 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
   }
   if (!isClosed || interim === undefined) return {};
   // Its entry and its report were both lost. It reports again, and must not go back meanwhile.
-  if (entry === undefined && facts.isUncounted && facts.hasTaken) return {};
+  if (entry === undefined && facts.isUncounted && hasTaken(facts)) return {};
   const isBehind = entry === undefined ||
     (!paused && entry.generation < interim.generation && entry.version !== workloadVersion(interim.podmanV0));
   return isBehind ? { put: given(interim), reliesOn: "closed" } : {};
@@ -109,11 +112,31 @@ function canTakeBack(deployment: StagedDeployment, facts: AssignmentFacts): bool
   return interim !== undefined && ranWell(deployment, facts)[0] === workloadVersion(interim.podmanV0);
 }
 
+function hasTaken({ device, record }: AssignmentFacts): boolean {
+  return record !== undefined && listedIn(record).taken.has(device.metadata.name);
+}
+
+/**
+ * Whether a device's report may be believed if it names the present generation. After a restore, a new change can reuse
+ * the number of one that the devices run. A record that has seen the change begin knows who has had it.
+ */
+function mayHaveChange(deployment: StagedDeployment, facts: AssignmentFacts): boolean {
+  const { record } = facts;
+  if (isGoodWorkload(deployment) || hasTaken(facts)) return true;
+  if (record === undefined) return false;
+  return isPastWaves(record, deploymentEntrant(deployment, facts).cohort) || record.content?.since === undefined;
+}
+
 /** The entry that a device has lost, if the generation in its report still says which that was. */
-function reportedWorkload(deployment: StagedDeployment, generation: number): DesiredDeployment | undefined {
+function reportedWorkload(
+  deployment: StagedDeployment,
+  generation: number,
+  mayBePresent: boolean,
+): DesiredDeployment | undefined {
   const { good, resource, workloadGeneration } = deployment;
   const isPresent = generation >= workloadGeneration && generation <= resourceIdentity(resource.metadata).generation;
-  return isPresent ? presentEntry(resource, generation) : good.find((entry) => entry.generation === generation);
+  if (isPresent) return mayBePresent ? presentEntry(resource, generation) : undefined;
+  return good.find((entry) => entry.generation === generation);
 }
 
 /** The good workloads after a verdict on the present one. The same list if nothing changes. */

@@ -47,10 +47,14 @@ export function gateOf(
     // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
     if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
     if (stopsAttempts(record)) return "ReleaseHeld";
-    const isOpen = record.cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
-    if (!isOpen && !places.has(deviceId)) return "WaitingForWave";
+    if (!isPastWaves(record, cohort) && !places.has(deviceId)) return "WaitingForWave";
   }
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
+}
+
+/** Whether the cohort's devices need no place any more. */
+export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean {
+  return cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
 }
 
 export function isDecided({ hold, rule }: RolloutRecord): boolean {

@@ -31,7 +31,7 @@ import { unprovenState } from "../../fleet/rollout/conditions.ts";
 import { rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { silentSinceMs } from "../../fleet/rollout/survival_index.ts";
 import { placesOf } from "../../fleet/rollout/waves.ts";
-import { gateOf, listedIn } from "../../fleet/rollout/gate.ts";
+import { gateOf } from "../../fleet/rollout/gate.ts";
 import { type Verdict, verdictOn } from "../../fleet/rollout/verdict.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
@@ -100,7 +100,7 @@ export class Staging {
       isQueued: gate === "Queued",
     };
     const isUncounted = this.#cache.held(id).generation === null;
-    const facts = { ...view, gate, isUncounted, hasTaken: record !== undefined && listedIn(record).taken.has(id) };
+    const facts = { ...view, gate, isUncounted, record };
     return { turn, assignment: turn.isOnHold ? {} : assignWorkload(deployment, facts) };
   }
 

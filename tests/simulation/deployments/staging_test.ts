@@ -184,6 +184,24 @@ test("a restore reverts no device that took the change after the backup, even if
   assertEquals(world.pasts, { "a b": 3 });
 });
 
+test("a change that reuses a generation after a restore does not pass for what the devices run", async (world) => {
+  await world.add("c1");
+  const { stop } = await start(world, 2);
+  const kept = [BUCKETS.resources, BUCKETS.releaseRollout];
+  const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
+  await world.deploy(image("b"));
+  await world.untilCondition("Ready AllReady");
+  await stop();
+  await world.lose(BUCKETS.desiredState);
+  for (const [index, name] of kept.entries()) {
+    for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
+  }
+  await world.deploy({ ...image("crash"), soakSeconds: 25 });
+  await world.operator();
+  await world.untilCondition("Stalled Held");
+  assertEquals(world.pasts, { "a b": 2, "a b crash": 1 });
+});
+
 test("a device keeps a paused change if its entry and its report are lost", async (world) => {
   await world.add("c1");
   const { stop } = await start(world, 2);
