@@ -20,6 +20,7 @@ import {
   readDeploymentTally,
   readOverdueWork,
   readRunTally,
+  readUndoable,
 } from "../../fleet/status/read_view.ts";
 import { type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { talliedDeployments } from "../../fleet/status/rollout_findings.ts";
@@ -121,6 +122,7 @@ export class Visit {
       this.read("buckets", (fleet) => fleet.bucketUsage()),
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
+      this.#check("undo", (fleet) => readUndoable(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),
     ]);
     view.buckets = usage?.found ?? new Map();

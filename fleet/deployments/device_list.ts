@@ -23,19 +23,23 @@ function targetState(deployment: FleetDeployment, { entry, status }: DeploymentO
     : "pending";
 }
 
+export function isPlacedOn({ spec }: FleetDeployment, device: Device): boolean {
+  return device.spec.retired === undefined &&
+    place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
+}
+
 /** @param devices All devices, because one that waits for its first workload has no entry */
 export function targetsOfDeployment(
   deployment: FleetDeployment,
   found: readonly DeploymentOnDevice[],
   devices: ReadonlyMap<string, Device>,
 ) {
-  const { metadata, spec, status } = deployment;
-  const isPlaced = (device: Device) =>
-    device.spec.retired === undefined &&
-    place(spec, { groups: device.spec.groups, labels: device.metadata.labels ?? {} }).placed;
+  const { metadata, status } = deployment;
   const byId = new Map(found.map((one) => [one.deviceId, one]));
   const waiting = new Set(
-    status?.waiting ? devices.values().filter(isPlaced).map((device) => device.metadata.name) : [],
+    status?.waiting
+      ? devices.values().filter((device) => isPlacedOn(deployment, device)).map((device) => device.metadata.name)
+      : [],
   );
   const absent = {
     deploymentId: resourceIdentity(metadata).uid,
@@ -58,6 +62,6 @@ export function deploymentDeviceColumns<T extends Target>(liveness: Column<T>[],
   return [
     ...liveness,
     { title: "COUNTED", cell: ({ state }) => deploymentPhaseCell(state) },
-    ...deploymentStatusColumns(nowMs),
+    ...deploymentStatusColumns<T>(nowMs, ({ state }) => state === "pending"),
   ];
 }

@@ -31,7 +31,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { ageOf, counted, joined } from "../display/format.ts";
-import { type DeploymentOnDevice, reportedValue } from "../fleet_access.ts";
+import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../fleet_access.ts";
 import {
   ageColumn,
   checkPlacementStep,
@@ -48,6 +48,7 @@ import {
   placementFields,
   placementWarnings,
 } from "../kind.ts";
+import { offersUndo } from "../rollout/way_back.ts";
 import {
   holdAdvice,
   isWithCanaries,
@@ -159,7 +160,7 @@ function portsText({ ports = [] }: WorkloadContainer): string | undefined {
   return joined(mappings, ",");
 }
 
-function describe(deployment: FleetDeployment, nowMs: number): Description {
+async function describe(deployment: FleetDeployment, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { metadata, spec, status } = deployment;
   const fields: Field[] = [
     ...metadataFields(metadata, nowMs),
@@ -188,12 +189,12 @@ function describe(deployment: FleetDeployment, nowMs: number): Description {
       countsSection(shell`fleetctl deployment devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: deploymentAdvice(deployment),
+    advice: deploymentAdvice(deployment, await offersUndo(deployment, fleet)),
   };
 }
 
 /** The short form of a description, for `fleetctl deployment status`. */
-export function describeDeploymentProgress(deployment: FleetDeployment): Description {
+export function describeDeploymentProgress(deployment: FleetDeployment, canUndo: boolean): Description {
   const { metadata, spec } = deployment;
   const state = deploymentState(deployment);
   const status = state === "New" ? undefined : deployment.status;
@@ -210,7 +211,7 @@ export function describeDeploymentProgress(deployment: FleetDeployment): Descrip
     ["Devices", counts],
     ...rolloutFields(spec, status?.rollout, DEFAULT_SOAK),
   ];
-  return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment) };
+  return { data: { deployment, state }, blocks: [{ fields }], advice: deploymentAdvice(deployment, canUndo) };
 }
 
 /** `3fa9c2d1e07b (registry.example/shop/app:1.4)` */
@@ -218,17 +219,17 @@ export function workloadText(workload: PodmanV0): string {
   return `${workloadVersion(workload)} (${workload.containers.map(({ image }) => image).join(", ")})`;
 }
 
-export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
+export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): Advice[] {
   const { metadata: { name }, spec, status: { failed = 0, pending = 0, rollout, waiting = 0 } = {} } = deployment;
-  const isFirst = resourceIdentity(deployment.metadata).generation === 1;
+  const hold = holdAdvice("deployment", name, rollout?.hold, canUndo);
   const failures: Advice[] = failed === 0 ? [] : [{
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
     steps: [
       `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
       "find the cause: fleetctl describe device NAME",
-      "fix the image, registry or device (the agent retries automatically), or apply a corrected spec",
-      ...isFirst ? [] : [`or go back: ${shell`fleetctl deployment undo ${name}`}`],
+      "fix the image, registry or device (the agent retries, except after RolledBack), or apply a corrected spec",
+      ...canUndo ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
     ],
   }];
   switch (deploymentState(deployment)) {
@@ -243,9 +244,9 @@ export function deploymentAdvice(deployment: FleetDeployment): Advice[] {
         steps: [checkPlacementStep(spec)],
       }];
     case "Paused":
-      return [...holdAdvice("deployment", name, rollout?.hold), ...failures, pausedAdvice("deployment", name)];
+      return [...hold, ...failures, pausedAdvice("deployment", name)];
     case "Held":
-      return [...holdAdvice("deployment", name, rollout?.hold), ...failures];
+      return [...hold, ...failures];
     case "Degraded":
       return failures;
     case "Pending":
@@ -267,13 +268,24 @@ export function deploymentPhaseCell(phase: DeploymentPhase | undefined): CellVal
   return phase && toned(phase, PHASE_TONES[phase]);
 }
 
-/** What a device reports about one deployment. */
-export function deploymentStatusColumns(nowMs: number): Column<DeploymentOnDevice>[] {
+/**
+ * What a device reports about one deployment.
+ *
+ * @param isPending Whether it has yet to report a result for the spec in question
+ */
+export function deploymentStatusColumns<T extends DeploymentOnDevice>(
+  nowMs: number,
+  isPending: (row: T) => boolean,
+): Column<T>[] {
   return [
     {
       title: "PHASE",
-      cell: ({ status }) =>
-        status.kind === "unreadable" ? toned("unreadable", "bad") : deploymentPhaseCell(reportedValue(status)?.phase),
+      cell: (row) => {
+        if (row.status.kind === "unreadable") return toned("unreadable", "bad");
+        const phase = reportedValue(row.status)?.phase;
+        const isOfOtherSpec = (phase === "ready" || phase === "failed") && isPending(row);
+        return isOfOtherSpec ? toned(`${phase} (other spec)`, "faint") : deploymentPhaseCell(phase);
+      },
     },
     { title: "REASON", cell: ({ status }) => reportedValue(status)?.reason },
     { title: "SINCE", cell: ({ status }) => ageOf(reportedValue(status)?.since, nowMs) },

@@ -13,9 +13,10 @@ import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, joined, withDetail } from "../display/format.ts";
 import { reportedValue } from "../fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../kind.ts";
+import { awaitedDeployments } from "./awaited_deployments.ts";
 import { fullDisks, isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
-import type { DeviceDetails } from "./sections.ts";
+import { type DeviceDetails, isReportOutdated } from "./sections.ts";
 
 /**
  * How long an online device may leave an intent unanswered before `fleetctl` warns, in ms: it normally reacts at once.
@@ -64,6 +65,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     rollback(status, details),
     blockedRelease(status, details),
     ...workloadAdvice(details),
+    ...awaitedDeployments(details),
     failedSystemUpgrade(details),
     failedPackage(status),
     ...vitalsAdvice(details),
@@ -307,21 +309,21 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   },
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
-  RolledBack: { steps: ["fix the manifest, or go back everywhere: fleetctl deployment undo NAME"] },
+  RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: ["on the device, as the agent's user: podman secret create NAME FILE"], retries: true },
 };
 
 export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {
-  return deployments.found.flatMap(({ deploymentId, desired, status }) => {
-    if (status.kind !== "value" || status.value.phase !== "failed") return [];
+  return deployments.found.flatMap((found) => {
+    const { deploymentId, desired, status } = found;
+    if (status.kind !== "value" || status.value.phase !== "failed" || isReportOutdated(found)) return [];
     const { containers, error, name = deploymentId, reason } = status.value;
     const failed = containers.filter(({ state }) => state === "failed").map((container) => container.name);
     const { steps, retries } = WORKLOAD_HELP[reason ?? ""] ?? INSPECT_CONTAINERS;
     const problem = `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
+    const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
     return advise("DeploymentFailed", withCause(problem, error ?? reason), [
-      ...(desired.kind === "absent"
-        ? []
-        : [`see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`]),
+      ...desired.kind === "absent" ? [] : [compare],
       ...steps,
     ]);
   });

@@ -30,6 +30,7 @@ function view(status: Partial<DeviceStatus> | null, changes: Partial<DeviceDetai
     upgradeStatus: { kind: "absent" },
     upgradeIntent: { kind: "absent" },
     deployments: { found: [] },
+    placed: [],
     systemUpgrades: { found: [] },
     nowMs: FLEET_NOW_MS,
     ...changes,

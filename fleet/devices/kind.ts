@@ -7,9 +7,12 @@
 import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { defined } from "../../contracts/defined.ts";
 import { type Device, DEVICE_ID_LABEL, deviceSpec, deviceStatus } from "../../contracts/device_resource.ts";
+import { isFleetError } from "../../contracts/errors.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { deviceId } from "../../contracts/formats.ts";
 import { CLEAR_LOGIN } from "../../lib/bus/clear_login.ts";
 import { conditionOf } from "../conditions.ts";
+import { isPlacedOn } from "../deployments/device_list.ts";
 import { type Cell, type Column, type Field, toned } from "../display/blocks.ts";
 import { age, byteSize, counted, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
 import type { FleetAccess, Reported } from "../fleet_access.ts";
@@ -148,15 +151,16 @@ function clearLoginWarnings(devices: readonly Device[]): string[] {
 
 async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { name } = stored.metadata;
-  const [heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades] = await Promise.all([
+  const [heartbeat, upgradeStatus, upgradeIntent, deployments, placed, systemUpgrades] = await Promise.all([
     fleet.heartbeat(name),
     fleet.upgradeStatus(name),
     fleet.upgradeIntent(name),
     fleet.deployments({ deviceId: name }),
+    placedOn(stored, fleet),
     fleet.systemUpgrades(name),
   ]);
   const device = withCurrentLiveness(stored, "receivedAtMs" in heartbeat ? heartbeat.receivedAtMs : undefined, nowMs);
-  const details = { device, heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades, nowMs };
+  const details = { device, heartbeat, upgradeStatus, upgradeIntent, deployments, placed, systemUpgrades, nowMs };
   return {
     data: { device: stored, ...reportsData(details) },
     blocks: [
@@ -167,6 +171,16 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
     advice: deviceAdvice(details),
     notes: device === stored ? [] : [OPERATOR_SILENT],
   };
+}
+
+async function placedOn(device: Device, { store }: FleetAccess): Promise<FleetDeployment[]> {
+  try {
+    return (await store.list("FleetDeployment", () => {})).filter((deployment) => isPlacedOn(deployment, device));
+  } catch (error) {
+    // A role that may only read devices still gets the rest of the description.
+    if (!isFleetError(error)) throw error;
+    return [];
+  }
 }
 
 function identityFields({ device, nowMs }: DeviceDetails): Field[] {

@@ -6,6 +6,7 @@
 import type { AgentUpgradeAttempt, AgentUpgradeStatus, PostMortem } from "../../contracts/agent_upgrade.ts";
 import type { Heartbeat } from "../../contracts/device.ts";
 import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import {
   type CommandReport,
   isTerminalSystemPhase,
@@ -14,6 +15,7 @@ import {
   type SystemUpgradeSummary,
 } from "../../contracts/system_upgrade.ts";
 import { shell } from "../../lib/shell_command.ts";
+import { entryState } from "../deployments/deployment_counts.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
@@ -36,6 +38,8 @@ export interface DeviceDetails {
   readonly upgradeStatus: Reported<AgentUpgradeStatus>;
   readonly upgradeIntent: Reported<AgentUpgradeAttempt>;
   readonly deployments: Listing<readonly DeploymentOnDevice[]>;
+  /** The deployments that target it. */
+  readonly placed: readonly FleetDeployment[];
   readonly systemUpgrades: Listing<readonly SystemUpgradeOnDevice[]>;
   readonly nowMs: number;
 }
@@ -175,8 +179,13 @@ function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDeta
       cell: (row) => reportedValue(row.desired)?.name ?? reportedValue(row.status)?.name ?? row.deploymentId,
     },
     { title: "DESIRED", cell: desiredCell },
-    ...deploymentStatusColumns(nowMs),
+    ...deploymentStatusColumns(nowMs, isReportOutdated),
   ]);
+}
+
+/** Whether a device has yet to report a result for the workload in its entry. */
+export function isReportOutdated({ desired, status }: DeploymentOnDevice): boolean {
+  return desired.kind === "value" && entryState(desired.value.generation, reportedValue(status)) === "pending";
 }
 
 function desiredCell({ desired }: DeploymentOnDevice): CellValue {

@@ -17,6 +17,7 @@ import { releaseChange } from "../releases/rollout.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../resource_store.ts";
 import type { Progress, StagedNoun } from "../rollout/advice.ts";
 import type { Change } from "../rollout/rollout.ts";
+import { offersUndo } from "../rollout/way_back.ts";
 
 /** The part of a spec that devices run, and that an undo puts back. */
 export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
@@ -80,10 +81,14 @@ export function continuedRollout(resource: StagedResource | undefined): RolloutS
     : undefined;
 }
 
-export function progressOf(resource: StagedResource): { progress: Progress; description: Description } {
+export async function progressOf(
+  resource: StagedResource,
+  fleet: FleetAccess,
+): Promise<{ progress: Progress; description: Description }> {
+  const canUndo = await offersUndo(resource, fleet);
   return resource.kind === "AgentRelease"
-    ? { progress: releaseProgress(resource), description: describeReleaseProgress(resource) }
-    : { progress: deploymentProgress(resource), description: describeDeploymentProgress(resource) };
+    ? { progress: releaseProgress(resource), description: describeReleaseProgress(resource, canUndo) }
+    : { progress: deploymentProgress(resource), description: describeDeploymentProgress(resource, canUndo) };
 }
 
 /** Numbers of targets. Those that are `waiting` have not been given the change. */

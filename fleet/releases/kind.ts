@@ -47,6 +47,7 @@ import {
   type ResourceRow,
   UPGRADE_UPDATER_STEP,
 } from "../kind.ts";
+import { offersUndo } from "../rollout/way_back.ts";
 import {
   holdAdvice,
   isWithCanaries,
@@ -238,7 +239,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
       rolloutsSection(replaced === undefined ? [] : [replaced], nowMs),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: releaseAdvice(release),
+    advice: releaseAdvice(release, await offersUndo(release, fleet)),
   };
 }
 
@@ -248,7 +249,7 @@ function progressFields({ spec, status }: AgentRelease): Field[] {
 }
 
 /** The short form of a description, for `fleetctl release status`. */
-export function describeReleaseProgress(stored: AgentRelease): Description {
+export function describeReleaseProgress(stored: AgentRelease, canUndo: boolean): Description {
   const { status: _outdated, ...unprocessed } = stored;
   const release: AgentRelease = isOutdated(stored) ? unprocessed : stored;
   const { metadata, spec, status } = release;
@@ -264,16 +265,16 @@ export function describeReleaseProgress(stored: AgentRelease): Description {
   return {
     data: { release: stored, state: releaseState(release) },
     blocks: [{ fields }],
-    advice: releaseAdvice(release),
+    advice: releaseAdvice(release, canUndo),
   };
 }
 
-export function releaseAdvice(release: AgentRelease): Advice[] {
+export function releaseAdvice(release: AgentRelease, canUndo = false): Advice[] {
   const { metadata: { name }, spec, status } = release;
   if (status === undefined) return [NO_STATUS_ADVICE];
   return [
     ...placementAdvice(release),
-    ...holdAdvice("release", name, effectiveHold(status)),
+    ...holdAdvice("release", name, effectiveHold(status), canUndo),
     ...failureAdvice(name, status),
     ...spec.paused && status.current !== status.targets ? [pausedAdvice("release", name)] : [],
   ];

@@ -40,12 +40,12 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
   return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
 }
 
-export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | undefined): Advice[] {
+export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | undefined, canUndo: boolean): Advice[] {
   if (hold === undefined) return [];
   const command = (verb: string) => shell`fleetctl ${noun} ${verb} ${name}`;
   const look = `find the cause: ${shell`fleetctl describe device ${hold.device ?? "NAME"}`}`;
   const errors = `see the errors: ${command("devices")}`;
-  const undo = `apply a fix, or go back: ${command("undo")}`;
+  const undo = canUndo ? `apply a fix, or go back: ${command("undo")}` : "apply a fix";
   const retry = `or try this one again: ${command("retry")}`;
   const byItself = `and the ${noun} continues by itself`;
   const steps: Readonly<Record<string, string[]>> = {
@@ -61,7 +61,7 @@ export function holdAdvice(noun: StagedNoun, name: string, hold: RolloutHold | u
       `if it is gone for good, choose the canaries again: ${command("retry")}`,
     ],
     CanaryDeferred: [look, `fix it, ${byItself}`],
-    CanarySilent: [look, `check its power and network; if they are fine, go back: ${command("undo")}`],
+    CanarySilent: [look, `check its power and network; if they are fine, ${undo}`],
     NoCanaryOnline: ["bring a canary online, or label another device: fleetctl get devices -l canary=true"],
     DevicesSilent: [
       look,

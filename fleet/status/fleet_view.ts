@@ -48,6 +48,8 @@ export class FleetView {
   /** What the resources alone do not show. */
   overdue: OverdueWork[] = [];
   controlPlane: ControlPlane = {};
+  /** The UIDs of the releases and deployments that are in trouble and have something to go back to. */
+  undoable: ReadonlySet<string> = new Set();
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();

@@ -13,6 +13,7 @@ import { counted } from "../display/format.ts";
 import { dyingText, holdInForce } from "../rollout/conditions.ts";
 import { isDyingHold } from "../rollout/survival.ts";
 import type { Finding } from "./finding.ts";
+import type { FleetView } from "./fleet_view.ts";
 
 type Staged = AgentRelease | FleetDeployment;
 
@@ -36,12 +37,20 @@ export function holdOn(resource: Staged): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
+/** The end of a finding's `next`; empty if there is nothing to go back to. */
+export function undoHint({ kind, metadata }: Staged, { undoable }: FleetView): string {
+  return undoable.has(metadata.uid)
+    ? `; '${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' takes it back`
+    : "";
+}
+
 /** @param failures What is known about the devices on which the change has failed */
-export function holdFinding(resource: Staged, failures: readonly string[]): Finding | undefined {
+export function holdFinding(resource: Staged, view: FleetView, failures: readonly string[]): Finding | undefined {
   const { metadata: { name }, status } = resource;
   const { dying, held, noun } = WORDS[resource.kind];
   const [hold, title, subject] = [holdOn(resource), changeTitle(resource), `${noun}/${name}`];
-  const [proceed, undo] = [shell`fleetctl ${noun} proceed ${name}`, shell`fleetctl ${noun} undo ${name}`];
+  const [proceed, undo] = [shell`fleetctl ${noun} proceed ${name}`, undoHint(resource, view)];
+  const describe = shell`fleetctl describe ${noun} ${name}`;
   if (hold === undefined) {
     return !status?.rollout?.dying ? undefined : {
       code: dying,
@@ -51,7 +60,7 @@ export function holdFinding(resource: Staged, failures: readonly string[]): Find
       what: `${title} may not work`,
       why: [dyingText(status.rollout.dying), ...failures],
       since: undefined,
-      next: `It does not count as a success until they recover; '${undo}' takes it back`,
+      next: `It does not count as a success until they recover${undo}`,
       command: shell`fleetctl ${noun} devices ${name}`,
     };
   }
@@ -65,8 +74,8 @@ export function holdFinding(resource: Staged, failures: readonly string[]): Find
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      next: `No more devices get it until the cause is gone, or someone runs '${proceed}'; '${undo}' takes it back`,
-      command: shell`fleetctl describe ${noun} ${name}`,
+      next: `No more devices get it until the cause is gone, or someone runs '${proceed}'${undo}`,
+      command: describe,
     };
   }
   const isSilent = hold.reason === "DevicesSilent";
@@ -79,6 +88,6 @@ export function holdFinding(resource: Staged, failures: readonly string[]): Find
     next: isSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",
-    command: undo,
+    command: undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`,
   };
 }

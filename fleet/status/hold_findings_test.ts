@@ -2,7 +2,7 @@ import { assertEquals, assertMatch } from "@std/assert";
 import type { FleetDeploymentStatus } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
-import { conditionSince, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
+import { addGoodRollout, conditionSince, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { DeploymentTally } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
 import { statusReport } from "./report.ts";
@@ -27,12 +27,19 @@ async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed
 }
 
 for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
-  Deno.test(`a change that is everywhere and held for ${reason} is urgent, and names its undo`, async () => {
+  Deno.test(`status names an undo, if there is one, for a change that is everywhere and held for ${reason}`, async () => {
     const fleet = await MemoryFleet.open();
     const rollout = heldRollout(reason);
     await fleet.release("agent", {}, sampleReleaseStatus({ targets: 3, current: 3, rollout }));
     await fleet.deployment("web", {}, { ...READY, rollout });
-    const { findings } = statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
+    const read = async () => statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+    assertEquals((await read()).map(({ command }) => String(command)), [
+      "fleetctl describe release agent",
+      "fleetctl describe deployment web",
+    ]);
+    await addGoodRollout(fleet, "AgentRelease", "agent");
+    await addGoodRollout(fleet, "FleetDeployment", "web");
+    const findings = await read();
     assertEquals(findings.map(({ code, command, urgent }) => [code, urgent, String(command)]), [
       ["ReleaseDying", true, "fleetctl release undo agent"],
       ["DeploymentDying", true, "fleetctl deployment undo web"],

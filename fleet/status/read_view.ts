@@ -12,6 +12,7 @@ import { deploymentOutcome, entryState } from "../deployments/deployment_counts.
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness } from "../devices/liveness.ts";
 import { type FleetAccess, reportedValue } from "../fleet_access.ts";
+import { offersUndo } from "../rollout/way_back.ts";
 import { lateFromMs } from "../tasks/history.ts";
 import { DeploymentTally, FleetView, type OverdueWork } from "./fleet_view.ts";
 import { DEPLOYMENT_STUCK_AFTER_MS, talliedDeployments } from "./rollout_findings.ts";
@@ -42,6 +43,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     await readOverdueWork(view, fleet, listedAtMs),
     await readControlPlaneState(view, fleet),
   ];
+  await readUndoable(view, fleet);
   for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
   let offlinePending: Map<string, number> | undefined;
   for (const { metadata, status } of talliedDeployments(view)) {
@@ -73,6 +75,15 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
     }
   }
   return counts;
+}
+
+/** A history that cannot be read hides no finding, so there is no problem to return. */
+export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise<undefined> {
+  const undoable = new Set<string>();
+  for (const resource of [...view.releases.values(), ...view.deployments.values()]) {
+    if (await offersUndo(resource, fleet)) undoable.add(resource.metadata.uid);
+  }
+  view.undoable = undoable;
 }
 
 export async function readControlPlaneState(view: FleetView, fleet: FleetAccess): Problem {

@@ -15,7 +15,7 @@ import { FAILING_STATES } from "../releases/release_counts.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { changeTitle, holdFinding, holdOn } from "./hold_findings.ts";
+import { changeTitle, holdFinding, holdOn, undoHint } from "./hold_findings.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
@@ -53,7 +53,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
   const counts = view.releaseCounts.countsOf(name);
   const tally = view.releaseCounts.of(name);
   const why = failureLines(tally, undefined);
-  const hold = holdFinding(release, why);
+  const hold = holdFinding(release, view, why);
   if (hold !== undefined) yield hold;
   if (holdOn(release) !== undefined) return;
   const { failed, succeeded } = tally;
@@ -75,8 +75,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
     }`,
     why,
     since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
-    next:
-      `${spreading}; failed ones are not retried automatically, and '${shell`fleetctl release undo ${name}`}' takes it back`,
+    next: `${spreading}; failed ones are not retried automatically${undoHint(release, view)}`,
     command: urgent
       ? shell`fleetctl release pause ${name}`
       : shell`fleetctl release devices ${name} --phase ${kebab(worst)}`,
@@ -157,7 +156,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   if (status === undefined || ["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return;
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
-  const hold = holdFinding(deployment, why);
+  const hold = holdFinding(deployment, view, why);
   if (hold !== undefined) yield hold;
   const rolledBack = Math.min(status.failed, tally?.failedWith("RolledBack") ?? 0);
   const failed = status.failed - rolledBack;
@@ -172,15 +171,14 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
     since,
     command: shell`fleetctl deployment devices ${name} --phase failed`,
   };
-  const [targets, undo] = [counted(status.targets, "device"), shell`fleetctl deployment undo ${name}`];
+  const [targets, undo] = [counted(status.targets, "device"), undoHint(deployment, view)];
   if (failed > 0) {
     yield {
       ...common,
       code: "DeploymentFailing",
       urgent,
       what: `${status.failed} of ${targets} cannot run it`,
-      next:
-        `Running containers stay up, and devices retry where that can help; if a change is to blame, '${undo}' takes it back`,
+      next: `Running containers stay up, and devices retry where that can help${undo}`,
     };
   } else if (rolledBack > 0) {
     yield {
@@ -188,7 +186,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
       code: "DeploymentRolledBack",
       urgent: false,
       what: `${changeTitle(deployment)} was rolled back on ${rolledBack} of ${targets}`,
-      next: `They run the previous workload, and do not try this one again; '${undo}' takes it back everywhere`,
+      next: `They run the previous workload, and do not try this one again${undo && `${undo} everywhere`}`,
     };
   }
 }

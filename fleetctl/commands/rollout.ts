@@ -183,7 +183,7 @@ async function statusCommand(
   const { fleet, terminal } = context;
   const resource = await fleet.store.get(kind, name);
   if (resource === null) return await notFound(kind, name, context);
-  const { description, progress } = progressOf(resource);
+  const { description, progress } = await progressOf(resource, fleet);
   const document = { ...description.data, advice: description.advice };
   if (output === "table") await terminal.out(renderDescription(description, terminal.paint));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));

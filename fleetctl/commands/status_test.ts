@@ -4,13 +4,14 @@ import type { DeviceStatus } from "../../contracts/device_resource.ts";
 import { FINDING_CODES } from "../../fleet/status/finding.ts";
 import { MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { addDevices, addRun, silentFor, target } from "../../testing/fleetctl/troubled_fleet.ts";
+import { addDevices, addGoodRollout, addRun, silentFor, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import { EXIT } from "../errors.ts";
 
 Deno.test("status explains a bad night, and exits with its own code", async () => {
   const fleet = await MemoryFleet.open();
   await fleet.release("agent", {}, sampleReleaseStatus({ targets: 60, current: 45, rolledBack: 4 }));
+  await addGoodRollout(fleet, "AgentRelease", "agent");
   await addDevices(fleet, "till", 45, target("UpToDate"));
   await addDevices(fleet, "gate", 4, { ...target("RolledBack", 25), arch: "aarch64" });
   await addDevices(fleet, "door", 11, { ...target("Pending"), arch: "aarch64" });

@@ -5,16 +5,15 @@
  */
 import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../contracts/errors.ts";
-import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
 import { fieldChanges } from "../../fleet/display/field_changes.ts";
 import type { FleetAccess } from "../../fleet/fleet_access.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { type Content, contentOf, contentText, STAGED, versionOf } from "../../fleet/kinds/staged.ts";
+import { type Destination, readWayBack } from "../../fleet/rollout/way_back.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { explainChanges } from "../../fleet/rollout/changes.ts";
 import { wentWell } from "../../fleet/rollout/history.ts";
-import { lastGoodRollout } from "../../fleet/rollout/undo.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
@@ -101,9 +100,7 @@ async function undoCommand(
   return EXIT.ok;
 }
 
-type Destination = Pick<RolloutHistoryRecord, "generation" | "version" | "artifacts" | "podmanV0"> & {
-  readonly isGood: boolean;
-};
+type Choice = Destination & { readonly isGood: boolean };
 
 function refusal({ kind, metadata }: StagedResource, why: string): FleetError {
   return new FleetError(`Cannot undo ${qualifiedName(kind, metadata.name)}: ${why}`, { code: "E_STATE" });
@@ -114,28 +111,19 @@ async function chooseRollout(
   resource: StagedResource,
   to: number | undefined,
   fleet: FleetAccess,
-): Promise<Destination> {
-  const { kind, metadata, metadata: { name }, spec } = resource;
-  const { contentNoun, noun, rollouts } = STAGED[kind];
-  const { found, problem } = await rollouts(fleet, name);
-  const { uid } = resourceIdentity(metadata);
-  const records = found.filter((record) => record.uid === uid);
-  const present = versionOf(spec);
-  const chosen = to === undefined
-    ? lastGoodRollout(records, present)
-    : records.find(({ generation }) => generation === to);
+): Promise<Choice> {
+  const { kind, metadata: { name }, spec } = resource;
+  const { contentNoun, noun } = STAGED[kind];
+  const { lastGood, problem, records } = await readWayBack(resource, fleet);
+  if (to === undefined && lastGood !== undefined) return { ...lastGood, isGood: true };
+  const chosen = records.find(({ generation }) => generation === to);
   if (chosen !== undefined) return { ...chosen, isGood: wentWell(chosen) };
   const history = `'${shell`fleetctl ${noun} history ${name}`}'`;
   if (to !== undefined) {
     throw refusal(resource, problem ?? `it has no rollout of generation ${to}; ${history} lists them`);
   }
-  if (records.some(({ version }) => version !== present)) {
+  if (records.some(({ version }) => version !== versionOf(spec))) {
     throw refusal(resource, `no good ${contentNoun} is left to go back to; choose one from ${history} with --to`);
-  }
-  // The history may have been lost. Only it can tell whether a good workload was undone, if the present one is good too.
-  const good = kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, uid)).found : [];
-  if (good[0] !== undefined && good.every((entry) => versionOf(entry) !== present)) {
-    return { ...good[0], version: versionOf(good[0]), isGood: true };
   }
   if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
   const deletion = kind === "AgentRelease"
@@ -175,7 +163,7 @@ async function findContent(
 
 function* warnings(
   { kind, metadata: { labels = {} } }: StagedResource,
-  record: Destination,
+  record: Choice,
   content: Content,
   namespace: string | undefined,
 ): Iterable<string> {

@@ -2,7 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import type { Condition } from "../../contracts/resource.ts";
 import { ago, MemoryFleet, sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { parseLine, runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
-import { heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
+import { addGoodRollout, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { endedStatus, runSpec } from "../../testing/samples/task_samples.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
@@ -97,6 +97,7 @@ Deno.test("wait gives up on a held deployment, and keeps waiting for one whose d
   const status = { targets: 2, ready: 0, failed: 1, pending: 1, observedGeneration: 1, conditions: ready("False") };
   await fleet.deployment("retrying", {}, status);
   await fleet.deployment("held", {}, { ...status, rollout: heldRollout("DevicesSilent") });
+  await addGoodRollout(fleet, "FleetDeployment", "held");
   assertEquals(
     (await runLine(fleet, "wait deployment/retrying --for condition=Ready --timeout 0")).code,
     EXIT.unfinished,

@@ -86,7 +86,7 @@ function progressing({ counts, placing, rollout, spec }: DeploymentStatusFacts):
   const { failed, pending, ready, waiting } = counts;
   const waves = waiting > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
   const message = [
-    `${pending} pending${failed === 0 ? "" : `, ${failed} failed and tried again`}`,
+    `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
     ...waves.map(waveText),
   ].join("; ");
   if (placing) return { type: "Progressing", status: "True", reason: "Placing", message };

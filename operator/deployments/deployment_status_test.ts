@@ -57,7 +57,7 @@ Deno.test("the status counts pending and failed targets", () => {
   assertEquals(status.lastError?.slice(0, 6), "d1: xx");
   assertEquals(conditions(status).slice(1), [
     "Ready False NotAllReady: 1 of 6 targets are ready",
-    "Progressing True Pending: 3 pending, 2 failed and tried again",
+    "Progressing True Pending: 3 pending, 2 failed",
     "Degraded True DevicesFailed: 2 failed",
     "Held False NotHeld: nothing holds the deployment",
   ]);

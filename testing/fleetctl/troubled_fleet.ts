@@ -14,6 +14,11 @@ import { ago, FLEET_NOW_MS, type MemoryFleet, sampleDeviceStatus } from "./memor
 import { FIRST_HEARTBEAT, systemStatus } from "../scripted/scripted_system.ts";
 import { digest } from "../samples/operator_samples.ts";
 import { RUN_ID, runSpec } from "../samples/task_samples.ts";
+import { rolloutHistoryKey } from "../../contracts/history.ts";
+import type { StagedKind } from "../../fleet/resource_store.ts";
+import { recordOf } from "../../fleet/rollout/history.ts";
+import { Tally } from "../../fleet/rollout/tally.ts";
+import { release } from "../samples/operator_samples.ts";
 
 export const MINUTE_MS = 60_000;
 
@@ -115,4 +120,16 @@ export async function addRun(
     expiresAt: manifest.expiresAt,
     ...changes,
   }, resourceVersion);
+}
+
+/** The history's record of an earlier rollout that went well, which gives an undo somewhere to go. */
+export function goodRollout(kind: StagedKind, name: string, uid: string) {
+  const sample = recordOf({ resource: release({ name, version: "0.9.0" }), tally: new Tally(), startMs: 0 });
+  const record = { ...sample, uid, generation: 1, good: true };
+  return { key: rolloutHistoryKey(record, kind === "AgentRelease" ? "rollout" : "deployment-rollout"), record };
+}
+
+export async function addGoodRollout(fleet: MemoryFleet, kind: StagedKind, name: string): Promise<void> {
+  const { key, record } = goodRollout(kind, name, (await fleet.store.get(kind, name))?.metadata.uid ?? "");
+  await fleet.reportAt(BUCKETS.taskHistory, key, record, 0);
 }

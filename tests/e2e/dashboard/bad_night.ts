@@ -13,6 +13,7 @@ import type { ResourceOf } from "../../../fleet/resource_store.ts";
 import { encodeDocument, resourceKey } from "../../../fleet/stores/resource_document.ts";
 import { planDocuments } from "../../../fleet/tasks/plan.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../../testing/fleetctl/memory_fleet.ts";
+import { goodRollout } from "../../../testing/fleetctl/troubled_fleet.ts";
 import { deployment, digest, release } from "../../../testing/samples/operator_samples.ts";
 import { FIRST_HEARTBEAT, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
@@ -107,6 +108,8 @@ export class BadNight {
     const { spec } = release({ name: "agent-2-4", version: "2.4.0", soakSeconds: 3_600, maxInFlight: 100 });
     const status = sampleReleaseStatus({ ...counts, rollout, conditions });
     yield this.#resource("AgentRelease", "agent-2-4", uuid(1), spec, status);
+    const { key, record } = goodRollout("AgentRelease", "agent-2-4", uuid(1));
+    yield [BUCKETS.taskHistory, key, json({ ...record, startedAt: this.#ago(30 * DAY) }), 0];
     const transitions = ["preparing", "stopping", "starting", "complete"].map((phase, step) => ({
       phase,
       at: this.#ago(159 - step / 20),

@@ -1,5 +1,5 @@
 /** fleetctl against whole operators: what a preview says is what the devices then do. */
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
@@ -49,6 +49,73 @@ containerTest("deployment status gives no advice while the first wave soaks", as
   const status = await fleetctl(world, "deployment status web");
   assertStringIncludes(status, "10 soaking");
   assertEquals(status.includes("What to do next"), false);
+});
+
+containerTest("describe device says why a deployment has not reached it", async (world) => {
+  await world.add("c0");
+  await world.addMany(12);
+  await world.deploy({ ...image("a"), soakSeconds: 5 });
+  await world.operator();
+  const advice = (id: string) => fleetctl(world, `describe device ${id}`);
+  await world.run(3);
+  assertStringIncludes(await advice("d1"), "WaitingForCanaries: Deployment web waits for its canaries");
+  assertEquals((await advice("c0")).includes("Deployment web"), false);
+  await world.untilCondition("Ready AllReady");
+  await world.deploy(image("missing"));
+  await world.untilCondition("Held CanaryFailed");
+  assertStringIncludes(await advice("d1"), "DeploymentHeld: Deployment web is held");
+  await world.deploy({ paused: true });
+  assertStringIncludes(await advice("d1"), "resume it: fleetctl deployment resume web");
+});
+
+containerTest("describe device says that a deployment waits for an earlier wave", async (world) => {
+  const devices = await world.addMany(11);
+  await world.deploy({ ...image("a"), soakSeconds: 600 });
+  await world.operator();
+  await world.run(5);
+  const last = devices.find(({ id }) => world.pastOf(id) === "");
+  assertStringIncludes(await fleetctl(world, `describe device ${last?.id}`), "web waits for an earlier wave");
+});
+
+containerTest("reports on another spec are marked as such after a rollback, a retry and an undo", async (world) => {
+  const devices = await world.addMany(11);
+  await world.deploy(image("a"));
+  await world.operator();
+  await world.untilCondition("Ready AllReady");
+  await world.deploy(image("flaky"));
+  await world.untilCondition("Held BrakeApplied");
+  await world.run(2);
+  const rows = () => fleetctl(world, "deployment devices web");
+  assertMatch(await rows(), /failed +failed +RolledBack/);
+  assertMatch(await rows(), /pending +ready \(other spec\)/);
+  assertMatch(await fleetctl(world, "get deployments"), /Held +0\/11 +1 +10 /);
+  const away = devices.find(({ id }) => world.pastOf(id) === "a flaky");
+  assert(away !== undefined);
+  away.isOnline = false;
+  for (const verb of ["retry", "undo"]) {
+    await fleetctl(world, `deployment ${verb} web`);
+    await world.run(5);
+    assertMatch(await rows(), /pending +failed \(other spec\) +RolledBack/);
+  }
+  assertMatch(await fleetctl(world, "get deployments"), /Pending +10\/11 +1 +0 +- /);
+  assertEquals((await fleetctl(world, `describe device ${away.id}`)).includes("cannot run"), false);
+});
+
+containerTest("advice offers an undo only once a deployment has had a good workload", async (world) => {
+  await world.addMany(11);
+  await world.deploy(image("missing"));
+  await world.operator();
+  const offers = async (hold: string) => {
+    await world.untilCondition(`Held ${hold}`);
+    const lines = ["deployment status web", "describe deployment web", "status"];
+    return await Promise.all(lines.map(async (line) => (await fleetctl(world, line)).includes("deployment undo")));
+  };
+  await world.deploy({ revision: 2 });
+  assertEquals(await offers("WaveFailed"), [false, false, false]);
+  await world.deploy(image("a"));
+  await world.untilCondition("Ready AllReady");
+  await world.deploy(image("flaky"));
+  assertEquals(await offers("BrakeApplied"), [true, true, true]);
 });
 
 fleetTest("release undo goes back past a dead canary, and a second one does not flip back", async (world) => {

@@ -16,8 +16,10 @@ import { deployment } from "../../../testing/samples/operator_samples.ts";
 import { SimulatedFleet } from "../releases/simulated_fleet.ts";
 
 export const WEB = "web";
-/** How long a container runs before it crashes, if its image is `crash`. The image `missing` cannot be pulled. */
+/** How long a container runs before it crashes, if its image is `crash`. */
 const CRASH_AFTER_MS = 20_000;
+/** The images that fail at once. */
+const FAILURES: Readonly<Record<string, DeploymentReason>> = { missing: "ImageUnavailable", flaky: "RolledBack" };
 
 export function image(name: string): Pick<FleetDeploymentSpec, "podmanV0"> {
   return { podmanV0: { containers: [{ name: "app", image: `registry.example/app:${name}` }] } };
@@ -124,7 +126,7 @@ export class ContainerFleet extends SimulatedFleet {
     }
     if (entry === undefined || key === undefined) return;
     const hasCrashed = tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS;
-    const reason = tag === "missing" ? "ImageUnavailable" : hasCrashed ? "ContainerRestarts" : this.failure;
+    const reason = FAILURES[tag] ?? (hasCrashed ? "ContainerRestarts" : this.failure);
     const isCutOff = tag === "cut" && this.fragile.has(id);
     if (isCutOff) Object.assign(this.devices.find((device) => device.id === id) ?? {}, { isOnline: false });
     const { deploymentId, generation, name } = entry;

@@ -1,0 +1,60 @@
+/**
+ * Says why a deployment has not reached a device. The device's own status says that only for its release.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/device_resource.ts";
+import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { deploymentChange } from "../deployments/rollout.ts";
+import type { Advice } from "../display/blocks.ts";
+import type { DeploymentOnDevice } from "../fleet_access.ts";
+import { isWithCanaries } from "../rollout/advice.ts";
+import { cohortName } from "../rollout/waves.ts";
+import type { DeviceDetails } from "./sections.ts";
+
+const AWAITED = {
+  Paused: "is paused",
+  DeploymentHeld: "is held",
+  WaitingForCanaries: "waits for its canaries",
+  WaitingForWave: "waits for an earlier wave",
+  Queued: "waits for a free slot",
+};
+
+export function awaitedDeployments({ deployments: { found, problem }, device, placed }: DeviceDetails): Advice[] {
+  if (problem !== undefined) return [];
+  return placed.flatMap((deployment) => {
+    const code = awaitedTurn(deployment, device, found);
+    if (code === undefined) return [];
+    const { name } = deployment.metadata;
+    const step = code === "Paused"
+      ? `resume it: ${shell`fleetctl deployment resume ${name}`}`
+      : `see its progress: ${shell`fleetctl deployment status ${name}`}`;
+    return {
+      code,
+      problem: `Deployment ${name} ${AWAITED[code]}, so this device does not have its latest spec`,
+      steps: [step],
+    };
+  });
+}
+
+/**
+ * Why a rollout keeps the present workload from one of its targets, as far as the deployment's status tells.
+ *
+ * @param found The device's entries
+ */
+function awaitedTurn(deployment: FleetDeployment, device: Device, found: readonly DeploymentOnDevice[]) {
+  const { metadata, spec, status: { rollout } = {} } = deployment;
+  const { identity } = deploymentChange(deployment);
+  const { entry } = found.find(({ deploymentId }) => deploymentId === resourceIdentity(metadata).uid) ?? {};
+  if (entry?.identity === identity) return undefined;
+  if (spec.paused) return "Paused";
+  if (rollout?.identity !== identity) return undefined;
+  if (rollout.hold !== undefined) return "DeploymentHeld";
+  if (isWithCanaries(rollout)) return "WaitingForCanaries";
+  const wave = rollout.waves?.find(({ cohort }) => cohort === cohortName(device.status?.arch));
+  const hasRoom = wave?.size === undefined || (wave.started ?? 0) < wave.size;
+  if (hasRoom && spec.maxInFlight !== undefined) return "Queued";
+  return wave?.size === undefined ? undefined : "WaitingForWave";
+}
