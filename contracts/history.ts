@@ -180,16 +180,19 @@ export type TickRecord = {
   readonly skipped?: { readonly reason: string; readonly message: string };
 };
 
-/** The first token of a record's key. */
-export type HistoryRecordType = "rollout" | "change" | "tick" | "deployment-rollout" | "deployment-change";
+/** The first token of the key of a record about a release or a schedule. */
+export type HistoryRecordType = "rollout" | "change" | "tick";
 
 /** A name may have dots and be too long for a key, so its digest stands in. */
-function keyPrefix(type: HistoryRecordType, name: string): string {
+function keyPrefix(type: HistoryRecordType | "deployment-rollout" | "deployment-change", name: string): string {
   return `${type}.${canonicalDigest({ name })}`;
 }
 
 /** Key filter for the records of one name, or of all. */
-export function historyFilter(type: HistoryRecordType, name?: string): string {
+export function historyFilter(
+  type: HistoryRecordType | "deployment-rollout" | "deployment-change",
+  name?: string,
+): string {
   return `${name === undefined ? type : keyPrefix(type, name)}.>`;
 }
 
