@@ -13,7 +13,7 @@ function device(path = "/starts.json") {
   return { fs, start };
 }
 
-Deno.test("two crashes in a row make a crash loop, which outlasts a boot but not the version", async () => {
+Deno.test("two crashes in a row make a crash loop, which a reboot does not end and a new version does", async () => {
   const { start } = device();
   assertEquals([await start(), await start(), await start()], [[1, false], [2, false], [3, true]]);
   assertEquals(await start("1.0.0", "second"), [1, true]);
@@ -27,7 +27,7 @@ Deno.test("an orderly end counts as a start, and ends a crash loop", async () =>
   assertEquals([await start("1.0.0", "first", "in order"), await start()], [[3, true], [4, false]]);
 });
 
-Deno.test("an empty file restarts the count, and an agent that cannot write one may be crashing", async () => {
+Deno.test("the count starts over if its file is empty, and the agent assumes a crash loop if it cannot write the file", async () => {
   const { fs, start } = device();
   await (await fs.create("/starts.json", 0o640)).close();
   assertEquals(await start(), [1, false]);

@@ -124,7 +124,7 @@ replaceTest("a container that has stopped by the end of its trial is rolled back
   assertRestored(world, old);
 });
 
-replaceTest("the new container must run for a while, and holds up no other", async (world) => {
+replaceTest("a new container must run for a while, and does not delay other containers meanwhile", async (world) => {
   const [old] = world.engine.all;
   world.desire([entryOf(1, [NEW], 2), entryOf(2, [OLD])]);
   await world.until("the start", () => world.engine.named("web-1.app_next")?.phase === "running");

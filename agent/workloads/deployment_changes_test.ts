@@ -59,7 +59,7 @@ Deno.test("a new deployment starts no container until all its images are there",
     await until(world, "ready");
   }));
 
-storyTest("one failing container restores all, and a fix does not wait for the next try", async (world) => {
+storyTest("the agent restores all containers if one fails, and starts a fix at once", async (world) => {
   world.engine.broken.set("web-1.store_next", "no such program");
   desire(world, NEW);
   await until(world, "StartFailed");
@@ -87,7 +87,7 @@ storyTest("an undo does not wait for the health check of the change", async (wor
 });
 
 const SPARED = [app("api", "1", 81, { secrets: [{ name: "key" }] }), app("job", "2", 0, { restartPolicy: "no" })];
-storyTest("a failed change restarts the very containers that could not be created again", async (world) => {
+storyTest("a failed change restarts the old containers if they cannot be created again", async (world) => {
   const ids = world.engine.all.map(({ id }) => id);
   world.engine.secrets.clear();
   world.engine.broken.set("web-1.store_next", "no such program");
@@ -96,7 +96,7 @@ storyTest("a failed change restarts the very containers that could not be create
   assertEquals([runs(world), world.engine.all.map(({ id }) => id)], [["api 1", "job 2"], ids]);
 }, SPARED);
 
-storyTest("a failed change restores all on a disk that is too full for its record", async (world) => {
+storyTest("a failed change restores all containers even if the disk is too full to record it", async (world) => {
   const ids = world.engine.all.map(({ id }) => id);
   world.isDiskFull = true;
   world.engine.broken.set("web-1.store_next", "no such program");

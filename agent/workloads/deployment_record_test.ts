@@ -106,7 +106,7 @@ storyTest("a pending fix goes ahead if the previous workload no longer starts", 
   assertEquals([runs(world), view(world)?.phase], [["api 8"], "ready"]);
 });
 
-storyTest("all images of the previous workload stay for an undo", async (world) => {
+storyTest("the agent keeps all images of the previous workload for an undo", async (world) => {
   await deploy(world, NEW);
   await world.clock.advance(2 * WATCH_MS);
   world.engine.registry.clear();
@@ -159,7 +159,7 @@ for (const [cause, isTakenBack, start] of STARTS) {
   });
 }
 
-storyTest("a restart of the agent does not make a crashing workload a way back", async (world) => {
+storyTest("the agent does not go back to a crashing workload, even if it has restarted since", async (world) => {
   await crash(world, "1", 6);
   await world.end();
   world.begin();

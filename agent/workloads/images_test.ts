@@ -119,7 +119,7 @@ function limitDisk({ engine }: WorkloadWorld, versions: number): void {
   };
 }
 
-Deno.test("a full disk frees unused images first, the previous workload's last, and never those in service", async () => {
+Deno.test("on a full disk the agent frees unused images, then the previous workload's, and never those in service", async () => {
   await WorkloadWorld.use(async (world) => {
     const settle = async (version: number) => {
       await deploy(world, version);

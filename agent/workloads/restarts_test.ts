@@ -38,7 +38,7 @@ function gapsOf(stops: readonly number[]): number[] {
 }
 
 test(
-  "48 restarts between two looks read 48, and a container that has recovered keeps running",
+  "the agent reports all 48 restarts between two checks, and leaves a recovered container running",
   {},
   async (world, id) => {
     world.engine.restart(id, 48);
@@ -80,7 +80,7 @@ for (const restartPolicy of ["always", "on-failure"] as const) {
 }
 
 test(
-  "the count of restarts outlasts backoffs and the agent, and is written only when that ends",
+  "the count of restarts survives backoffs and agent restarts, and is saved only when the agent stops",
   {},
   async (world, id) => {
     const total = () => world.life.view("web-1")?.containers[0]?.restarts ?? 0;

@@ -21,7 +21,7 @@ function goodAfter(...statuses: Partial<DeviceStatus>[]): string[] | undefined {
   return previous?.goodBinaries;
 }
 
-Deno.test("a binary counts as good once the device moves on, whichever document says so first", () => {
+Deno.test("a binary counts as good once the device moves to another, whichever document reports that first", () => {
   const done = { ...ON_NEW, ...attempt("complete") };
   assertEquals(goodAfter(ON_OLD, ON_OLD), undefined);
   assertEquals(goodAfter(ON_OLD, { ...ON_OLD, ...attempt("preparing") }, done), [OLD]);

@@ -77,7 +77,7 @@ for (const [name, [reason, ...groups]] of Object.entries(CASES)) {
   });
 }
 
-Deno.test("a hold says how both groups fare, and names the last device that died", () => {
+Deno.test("a hold compares the devices with and without the change, and names the last one that died", () => {
   assertEquals(judgeSurvival(record(), factsOf([[4, silent(5)], [6], [1, { ...OLD, ...silent(5) }], [89, OLD]])), {
     dying: 4,
     hold: {
@@ -88,7 +88,7 @@ Deno.test("a hold says how both groups fare, and names the last device that died
   });
 });
 
-Deno.test("silence holds at once only if there is nobody to compare", () => {
+Deno.test("silent devices hold a rollout at once only if there are no others to compare them with", () => {
   const fresh = {} as RolloutRecord;
   assertEquals(judgeSurvival(fresh, factsOf([[3, silent(5)], [9, OLD]], 5)), { dying: 3, doubtedAt: instant(5) });
   assertEquals(judgeSurvival(fresh, factsOf([[3, silent(5)]], 5))?.hold?.reason, "DevicesSilent");
@@ -100,14 +100,14 @@ Deno.test("proceeding accepts the deaths so far, and no later ones", () => {
   assertEquals(judgeSurvival(proceeded, factsOf([[5, silent(5)], [5, silent(15)]]))?.dying, 5);
 });
 
-Deno.test("containers that fail long after a change begin no hold, but keep one in force", () => {
+Deno.test("containers that fail long after a change do not start a hold, but keep one in force", () => {
   const facts = factsOf([[3, { restartingSinceMs: TOOK_MS }]], 90);
   assertEquals(judgeSurvival(record(), facts), {});
   const hold = { id: "h", reason: "DevicesRestarting", message: "", device: "d1" };
   assertEquals(judgeSurvival(record({ hold }), facts)?.hold?.device, "d1");
 });
 
-Deno.test("devices that have been silent for over a day begin no hold", () => {
+Deno.test("devices that have been silent for over a day do not start a hold", () => {
   assertEquals(judgeSurvival(record(), factsOf([[3, silent(5)]], 5 + 1_440))?.dying, 3);
   assertEquals(judgeSurvival(record(), factsOf([[3, silent(5)]], 6 + 1_440)), {});
 });

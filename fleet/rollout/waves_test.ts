@@ -70,7 +70,7 @@ Deno.test("successes on one build type do not widen the wave of another", () => 
   assertEquals([...fleet.targets.values()].filter(({ stage }) => stage === "failed").length, 10);
 });
 
-Deno.test("a wave does without its slowest fifth, or an unlucky half", () => {
+Deno.test("a wave widens without its slowest fifth, or an unlucky half", () => {
   const next = (count: number, outcome: Partial<Target>) => {
     const fleet = new Fleet({ "x86_64 script": 200 });
     fleet.step((_, index) => index < count ? outcome : DONE);

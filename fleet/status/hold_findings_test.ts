@@ -48,13 +48,13 @@ for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
   });
 }
 
-Deno.test("a held deployment can wait, unless containers are down on many devices", async () => {
+Deno.test("a held deployment is not urgent unless containers are down on many devices", async () => {
   const rollout = heldRollout("BrakeApplied");
   assertEquals((await reportOn({ ...FAILED, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
   assertEquals((await reportOn({ ...FAILED, rollout })).codes, ["DeploymentFailing!", "DeploymentHeld"]);
 });
 
-Deno.test("devices that have gone back to the previous workload are reported, and can wait", async () => {
+Deno.test("status reports devices that have gone back to the previous workload, but not as urgent", async () => {
   assertEquals((await reportOn(FAILED, "RolledBack")).codes, ["DeploymentRolledBack"]);
 });
 

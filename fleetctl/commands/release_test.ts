@@ -63,7 +63,7 @@ Deno.test("changeRollout() keeps what somebody else changed in the spec meanwhil
   assertEquals([spec?.paused, spec?.revision], [true, 2]);
 });
 
-Deno.test("changeRollout() raises the revision once for two retries at once", async () => {
+Deno.test("changeRollout() raises the revision only once for two concurrent retries", async () => {
   const { store, release } = await withRelease();
   const other = contended(store, 1, () => changeRollout(store, "AgentRelease", "r", "retry"));
   assertEquals((await changeRollout(other, "AgentRelease", "r", "retry"))?.changed, false);

@@ -91,7 +91,7 @@ for (const [noun, make] of [["release", agent], ["deployment", web]] as const) {
   });
 }
 
-Deno.test("release undo says who goes back at once and who in waves", async () => {
+Deno.test("release undo says which devices go back at once and which in waves", async () => {
   const fleet = await MemoryFleet.open();
   await rollOut(fleet, agent("1"), { good: true });
   await rollOut(fleet, agent("2"));

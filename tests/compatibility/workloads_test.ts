@@ -31,7 +31,7 @@ testWithRelease(
 );
 
 testWithRelease(
-  "an earlier agent refuses a health check that restarts, and leaves its containers alone",
+  "an earlier agent refuses healthCheck.restart, and leaves its containers alone",
   async (release) => {
     const agent = { version: release.version, path: release.programs["fleet-agent"].path };
     await using mixed = await MixedFleet.start({ devices: { "device-1": { agent } } });

@@ -255,7 +255,7 @@ test("a server-side apply after fleetctl conflicts only with what a command has 
   assertEquals((await sync(...all(6, { paused: true }))).stderr, "");
 });
 
-test("undo takes back what a GitOps tool has applied, warns of that tool, and leaves it the fields", async (server) => {
+test("undo takes back what a GitOps tool has applied, warns of that tool, and lets it keep its fields", async (server) => {
   await using fleet = await clusterFleet(server);
   const { world } = fleet;
   await fleet.operator();

@@ -90,7 +90,7 @@ test("agents that keep restarting stall the release, although they send heartbea
   assertEquals([await reasonOf(world, "Ready"), await reasonOf(world, "Stalled")], ["Held", "Held"]);
 });
 
-test("an outage that also hits the devices without the release holds nothing, as it begins or ends", async (world) => {
+test("an outage does not hold a release, as it begins or ends, if it also hits the devices without it", async (world) => {
   const { devices } = await finished(world);
   await world.apply({ paused: true });
   const others = await world.addMany(3);
@@ -107,7 +107,7 @@ test("an outage that also hits the devices without the release holds nothing, as
   assertMatch(await world.until("DevicesSilent"), /0 of the 3 without it did$/);
 });
 
-test("an outage of NATS that erases the heartbeats holds nothing", async (world) => {
+test("a NATS outage that erases the heartbeats does not hold a release", async (world) => {
   const { devices, operator: { stop } } = await finished(world);
   await stop();
   setOnline(devices, false);
@@ -119,7 +119,7 @@ test("an outage of NATS that erases the heartbeats holds nothing", async (world)
   assertEquals([silent, await holdsDuring(world, 6)], [[undefined], [undefined]]);
 });
 
-test("devices that are switched off while on hold do not count", async (world) => {
+test("devices that are switched off while on hold do not count as dead", async (world) => {
   const { devices } = await finished(world);
   const hold = { reason: "site visit", until: "2999-01-01T00:00:00.000Z" };
   for (const { id } of devices) await changeFields("hold", world.store, "Device", id, () => ({ hold }));

@@ -102,7 +102,7 @@ test("a canary that is labeled just after the release goes before the second wav
   assertEquals(await reached(world), 11);
 });
 
-test("devices that join a finished release meet its waves", async (world) => {
+test("devices that join a finished release still go in waves", async (world) => {
   await world.addMany(2);
   await start(world);
   await world.until("AllCurrent");
@@ -213,7 +213,7 @@ test("an old failure does not keep a device from going back to bytes that it has
   assertEquals([canary.executed.length, await reasonOf(world, "c1")], [6, "Failed"], "a new failure is not retried");
 });
 
-test("a rollback is remembered as one, whatever its reason", async (world) => {
+test("the operator remembers that an upgrade was rolled back, whatever the reason", async (world) => {
   await world.add("d1", { rollsBack: "1.1.0", failureReason: "Interrupted" });
   await start(world);
   await world.until("DevicesFailed");
