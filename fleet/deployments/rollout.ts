@@ -186,6 +186,17 @@ export interface Turn extends Entrant {
   readonly silentSinceMs: number | undefined;
   /** Whether it waits for nothing but a slot. */
   readonly isQueued: boolean;
+  /** See {@link runsUnknown}. */
+  readonly goesFirst?: boolean;
+}
+
+/**
+ * Whether a device has lost the entry of a workload that is not known to be good. That may well be the present one, so
+ * the device goes first: others in its place would add to those that a bad change has reached.
+ */
+export function runsUnknown({ good }: StagedDeployment, { entry, report }: WorkloadView): boolean {
+  return entry === undefined && report !== undefined &&
+    good.every(({ generation }) => generation !== report.generation);
 }
 
 /** Failures that say more about the device, the network or the registry than about the workload. */
@@ -217,6 +228,7 @@ export function deploymentIndexEntry(
     rollout: name,
     cohort,
     line: isOnHold || hasEnded ? undefined : !hasStarted ? waits : isOnline ? "underWay" : undefined,
+    goesFirst: turn.goesFirst,
     life: lifeOf(turn, { entry, report }),
     taken: hasStarted && !hasRunBefore ? attempt : undefined,
     ended: hasEnded && report

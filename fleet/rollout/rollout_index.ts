@@ -15,6 +15,8 @@ export interface IndexEntry {
    * wave or the end of a hold, and so does `offline`.
    */
   readonly line: "queued" | "underWay" | "ready" | "offline" | undefined;
+  /** Whether it goes before the others that are `ready`. */
+  readonly goesFirst?: boolean | undefined;
   /** The identity of the latest attempt that it has started, unless it had run that content well before. */
   readonly taken: string | undefined;
   /** Its latest attempt, if that has ended. */
@@ -40,12 +42,13 @@ export class RolloutIndex {
   }
 
   /** Adds a device, or removes it with the entry that added it. */
-  set(id: string, { cohort, ended, life, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
+  set(id: string, { cohort, ended, goesFirst, life, line, rollout, taken }: IndexEntry, isPresent: boolean): void {
     const list = (name: string) => this.#list(name, id, isPresent ? ended?.atMs ?? 0 : null);
     const own = `${rollout} ${cohort}`;
     this.#cohorts.add(cohort);
     if (life !== undefined) this.survival.set(rollout, id, life, isPresent);
     if (line !== undefined) list(`${line === "ready" || line === "offline" ? own : rollout} ${line}`);
+    if (line === "ready" && goesFirst) list(`${own} first`);
     if (taken !== undefined) list(`${own} taken ${taken}`);
     if (taken !== undefined) list(`/taken ${taken}`);
     if (ended !== undefined) list(`${own} ended ${ended.identity}`);
@@ -65,7 +68,7 @@ export class RolloutIndex {
   }
 
   /** Longest waiting first. */
-  waiting(rollout: string, cohort: string, line: "ready" | "offline"): Iterable<string> {
+  waiting(rollout: string, cohort: string, line: "first" | "ready" | "offline"): Iterable<string> {
     return this.#ids(`${rollout} ${cohort} ${line}`);
   }
 

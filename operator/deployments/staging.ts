@@ -14,6 +14,7 @@ import {
   deploymentEntrant,
   deploymentTarget,
   isGoodWorkload,
+  runsUnknown,
   type StagedDeployment,
   type Turn,
   type WorkloadView,
@@ -98,6 +99,7 @@ export class Staging {
       isOnHold: view.isOnHold,
       silentSinceMs: device.status && silentSinceMs(device.status),
       isQueued: gate === "Queued",
+      goesFirst: runsUnknown(deployment, view),
     };
     const isUncounted = this.#cache.held(id).generation === null;
     const facts = { ...view, gate, isUncounted, record };

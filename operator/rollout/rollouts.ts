@@ -261,6 +261,7 @@ export class Rollouts<R extends Resource> {
         ...[...due, ...unindexed.taken].flatMap((id) => target(id)?.cohort ?? []),
       ],
       *inLine(cohort, line) {
+        if (line === "ready") yield* index.waiting(name, cohort, "first");
         yield* line === "taken" ? unindexed.taken : due;
         yield* line === "taken" ? index.taken(attempts, { rollout: name, cohort }) : index.waiting(name, cohort, line);
       },
