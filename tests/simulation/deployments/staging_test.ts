@@ -71,7 +71,7 @@ test("the default soak outlasts the two heartbeats that an agent may need to not
   await world.untilCondition("Ready AllReady");
 });
 
-test("a failed canary holds the change, keeps it when another overtakes it, and is first again", async (world) => {
+test("a failed canary holds the rollout, keeps its workload until the next change, and gets that one first", async (world) => {
   await world.add("c1");
   await start(world, 2);
   await world.deploy(image("missing"));
@@ -102,7 +102,7 @@ test("revocation and deletion do not wait for a held rollout, and leave no recor
   assertEquals(changes.map(({ spec }) => spec?.podmanV0), [image("a").podmanV0, image("missing").podmanV0, undefined]);
 });
 
-test("a widened selector meets the waves, and rewrites no entry", async (world) => {
+test("devices that a wider selector adds go in waves, and no entry is rewritten", async (world) => {
   await world.addMany(15);
   await world.edit("d0", { site: "lab" });
   await world.operator();
@@ -126,7 +126,7 @@ test("offline devices give up their places, and do not take a held change when t
   assertEquals(world.pasts, { "a": 8, "a crash": 6 });
 });
 
-test("a workload that fails after it was good gives way to the one before it", async (world) => {
+test("the previous workload becomes the last good one if a good workload fails later", async (world) => {
   await start(world, 3);
   await world.deploy(image("crash"));
   await world.untilCondition("Ready AllReady");
@@ -279,7 +279,7 @@ for (
     deploymentStatus,
   ]]
 ) {
-  test(`no container changes when two operators take over a rollout and find lost: ${lost.join(", ") || "nothing"}`, async (world) => {
+  test(`no container changes when two operators take over a rollout after losing ${lost.join(", ") || "nothing"}`, async (world) => {
     await world.add("c1");
     const { stop } = await start(world, 2);
     await world.deploy({ ...image("b"), soakSeconds: 600 });
@@ -310,7 +310,7 @@ test("a deployment that is applied again with a new UID keeps the containers of 
 });
 
 for (const isChanged of [false, true]) {
-  test(`what an operator without rollouts has deployed is the last good workload${isChanged ? ", even if the spec has moved on" : ""}`, async (world) => {
+  test(`a workload that an operator without rollouts deployed counts as the last good one${isChanged ? ", even if the spec has moved on" : ""}`, async (world) => {
     await world.add("c1");
     await world.addMany(2);
     await world.deploy(image("a"));
@@ -342,7 +342,7 @@ for (const isChanged of [false, true]) {
   });
 }
 
-test("a device that has never reported gets no change beside a full first wave", async (world) => {
+test("a device that has never reported does not get the change while the first wave is full", async (world) => {
   await start(world, 14);
   await world.deploy({ ...image("crash"), soakSeconds: 25 });
   await world.run(4);
