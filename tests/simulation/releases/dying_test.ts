@@ -119,7 +119,7 @@ test("a NATS outage that erases the heartbeats does not hold a release", async (
   assertEquals([silent, await holdsDuring(world, 6)], [[undefined], [undefined]]);
 });
 
-test("devices that are switched off while on hold do not count as dead as dead", async (world) => {
+test("devices that are switched off while on hold do not count as dead", async (world) => {
   const { devices } = await finished(world);
   const hold = { reason: "site visit", until: "2999-01-01T00:00:00.000Z" };
   for (const { id } of devices) await changeFields("hold", world.store, "Device", id, () => ({ hold }));
