@@ -1,7 +1,7 @@
 /** The package as a new user gets it: installed in empty folders in each way that docs/reference/library.md shows. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
 import { cpSync, existsSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import { missingProgram } from "../../../testing/find_program.ts";
 import {
@@ -103,14 +103,13 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
 
   await t.step("npm installs the package from a Git URL", async (t) => {
     const project = space.folder({ "package.json": '{"type":"module"}' });
-    await space.run(project, "npm", "install", `git+file://${space.repository}`, ...NATS_FOR_NPM);
+    await space.run(project, "npm", "install", "--omit=optional", `git+file://${space.repository}`, ...NATS_FOR_NPM);
     await useInstalled(t, space, project, join(project, "node_modules", ".bin"));
   });
 
   await t.step("deno installs the package from a Git URL", async (t) => {
-    const project = space.folder({ "deno.json": '{"links":["./clone"]}' });
-    await space.run(project, "git", "clone", `file://${space.repository}`, "clone");
-    await space.run(join(project, "clone"), DENO, "task", "package");
+    const project = dirname(space.clone);
+    await Deno.writeTextFile(join(project, "deno.json"), '{"links":["./clone"]}');
     await space.run(project, DENO, "add", ...NATS_FOR_DENO);
     const bin = await installByDeno(space, project, "clone");
     await useInstalled(t, space, project, bin, []);
@@ -132,7 +131,8 @@ async function checkInstalls(t: Deno.TestContext, space: Workspace): Promise<voi
 
 Deno.test(unless(missingProgram("npm", "git") ?? missingCheckout, "the package", async (t) => {
   using space = new Workspace();
-  await space.pack();
+  const offline = await missingRegistry(space);
+  await space.pack(offline === null);
   await checkTarball(t, space);
-  await t.step(unless(await missingRegistry(space), "is installed", (t) => checkInstalls(t, space)));
+  await t.step(unless(offline, "is installed", (t) => checkInstalls(t, space)));
 }));

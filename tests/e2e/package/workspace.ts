@@ -11,10 +11,24 @@ import { buildPackage } from "../../../build/package.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { runProgram } from "../../../testing/run_program.ts";
 
+/** Every clone would otherwise compress the whole tree, and search it for deltas. */
+const GIT_CONFIG = `[core]
+compression = 0
+[pack]
+window = 0
+[user]
+name = test
+email = test@example.invalid
+[commit]
+gpgSign = false
+`;
+
 export class Workspace implements Disposable {
   readonly root = Deno.makeTempDirSync({ prefix: "package-" });
   readonly repository = join(this.root, "repository");
-  readonly tarball = join(this.repository, `nationtech-harmony-fleet-${manifest.version}.tgz`);
+  /** Where the package is built and packed. */
+  readonly clone = join(this.root, "project", "clone");
+  readonly tarball = join(this.clone, `nationtech-harmony-fleet-${manifest.version}.tgz`);
   readonly env = {
     NO_COLOR: "1",
     DENO_DIR: join(this.root, "deno-cache"),
@@ -30,28 +44,21 @@ export class Workspace implements Disposable {
     for (const path of listed.split("\n")) {
       if (existsSync(join(REPOSITORY_ROOT, path))) cpSync(join(REPOSITORY_ROOT, path), join(this.repository, path));
     }
-    const git = [
-      "git",
-      "-c",
-      "core.compression=0",
-      "-c",
-      "user.name=test",
-      "-c",
-      "user.email=test@example.invalid",
-      "-c",
-      "commit.gpgSign=false",
-    ];
-    for (const args of [["init"], ["add", "."], ["commit", "-m", "Tree"]]) {
-      await this.run(this.repository, ...git, ...args);
-    }
+    const git = (...args: string[]) => this.run(this.repository, "git", ...args);
+    await git("init");
+    await Deno.writeTextFile(join(this.repository, ".git", "config"), GIT_CONFIG, { append: true });
+    await git("add", ".");
+    await git("commit", "-m", "Tree");
   }
 
-  /** Makes the tarball. */
-  async pack(): Promise<void> {
+  /** Builds the package in a clone and makes the tarball. Without a registry, it builds with this tree's tools. */
+  async pack(hasRegistry: boolean): Promise<void> {
     await this.commit();
-    await buildPackage(join(this.repository, "dist", "package"));
+    await this.run(this.root, "git", "clone", `file://${this.repository}`, this.clone);
+    if (hasRegistry) await this.run(this.clone, Deno.execPath(), "task", "package");
+    else await buildPackage(join(this.clone, "dist", "package"));
     // Before version 11, npm runs `prepare` despite --ignore-scripts, which would need the network.
-    await this.run(this.repository, "npm", "pack", "--ignore-scripts", "--script-shell=true");
+    await this.run(this.clone, "npm", "pack", "--ignore-scripts", "--script-shell=true");
   }
 
   /** A new folder with only these files. */
