@@ -116,12 +116,14 @@ function* sampledTrees(root: DirectoryNode, limit: number, seed: number): Iterat
 export function crashTrees(root: DirectoryNode, options: CrashStateOptions = {}): CrashTrees {
   const { limit = 4_096, seed = 1 } = options;
   const odometer = new Odometer();
-  let count = 0;
-  do {
-    survivor(root, odometer.choose, new Map());
-    count++;
-  } while (count <= limit && odometer.next());
+  const counted: DirectoryNode[] = [];
+  do counted.push(survivor(root, odometer.choose, new Map())); while (counted.length <= limit && odometer.next());
+  const count = counted.length;
   const exhaustive = count <= limit;
-  const iterate = () => exhaustive ? everyTree(root) : sampledTrees(root, limit, seed);
+  const iterate = () => {
+    if (!exhaustive) return sampledTrees(root, limit, seed);
+    // Whoever gets a tree may change it, so only the first iteration can take those that were built for the count.
+    return counted.length > 0 ? counted.splice(0).values() : everyTree(root);
+  };
   return { count: Math.min(count, limit), exhaustive, [Symbol.iterator]: iterate };
 }

@@ -84,7 +84,8 @@ export function contentsAfterCrash(file: FileNode): readonly Uint8Array[] {
  * last sync may be on the disk or not, whatever happened to the others, so a name may show any of its values.
  */
 export function nodesAfterCrash(directory: DirectoryNode, name: string): readonly (DiskNode | null)[] {
-  const values = directory.unsynced.get(name) ?? [];
+  const values = directory.unsynced.get(name);
+  if (values === undefined) return [directory.durable.get(name) ?? null];
   const distinct = new Set([...values].reverse());
   distinct.delete(directory.durable.get(name) ?? null);
   return [directory.durable.get(name) ?? null, ...[...distinct].reverse()];
