@@ -32,15 +32,20 @@ export type GoodWorkloads = { readonly schema: number; readonly entries: Desired
 /** How many earlier workloads of its device an entry remembers. */
 export const RAN_WELL_MAX = 4;
 
-const devicePast = object({ ranWell: optional(list(shortText, RAN_WELL_MAX)) });
+const devicePast = object({ ranWell: optional(list(shortText, RAN_WELL_MAX)), retried: optional(integer(1)) });
 
-/** Decodes an entry with the member that only operators read. */
+/** Decodes an entry with the members that only operators read. */
 export const stagedEntry: Decoder<StagedEntry> = (value, path) => ({
   ...desiredDeployment(value, path),
   ...devicePast(value, path),
 });
-/** `ranWell` lists the versions of the good workloads that the device ran before, newest first. */
-export type StagedEntry = DesiredDeployment & { readonly ranWell?: string[] };
+/** An entry, and its device's past. */
+export type StagedEntry = DesiredDeployment & {
+  /** The versions of the good workloads that the device ran before, newest first. */
+  readonly ranWell?: string[];
+  /** The generation under which the device took this workload before a retry. Its report may still name that one. */
+  readonly retried?: number;
+};
 
 /** Long enough to tell the workloads of one deployment apart. */
 const WORKLOAD_VERSION_CHARS = 12;
@@ -69,6 +74,7 @@ export interface EntryContent {
   readonly identity: string;
   readonly attempt: string;
   readonly ranWell: readonly string[];
+  readonly retried?: number;
 }
 
 export interface DeviceEntry extends EntryContent {

@@ -31,11 +31,11 @@ export function presentEntry({ metadata, spec }: FleetDeployment, generation: nu
   return defined({ schema: entrySchemaOf(podmanV0), deploymentId, name, generation, revision, rollBack, podmanV0 });
 }
 
-export function entryContent({ ranWell = [], ...document }: StagedEntry): EntryContent {
+export function entryContent({ ranWell = [], retried, ...document }: StagedEntry): EntryContent {
   const { deploymentId, generation, podmanV0 } = document;
   const identity = workloadIdentity(document);
   const attempt = attemptOf(deploymentId, identity);
-  return { document, generation, version: workloadVersion(podmanV0), identity, attempt, ranWell };
+  return defined({ document, generation, version: workloadVersion(podmanV0), identity, attempt, ranWell, retried });
 }
 
 /** Undefined if the bytes hold no workload that this version can read. */

@@ -44,8 +44,8 @@ export interface WorkloadView {
   readonly entry: DeviceEntry | undefined;
   readonly report: (ReportedState & { readonly revision?: number }) | undefined;
   readonly heartbeatAtMs: number | undefined;
-  /** Identifies the device's present boot. */
-  readonly boot?: number | undefined;
+  /** Identifies the device's present boot, which began before `receivedAtMs`. */
+  readonly info?: { readonly boot?: number; readonly receivedAtMs: number } | undefined;
 }
 
 /** @param before The deployment as it was last seen, which tells more than a status that is yet to be written */
@@ -120,6 +120,13 @@ function hasAnswered({ generation }: DeviceEntry, report: ReportedState | undefi
   return report?.generation === generation || entryState(generation, report) === "failed";
 }
 
+/** The generation under which a device has taken the workload in its entry, if it has. A retry does not undo that. */
+export function takenGeneration({ entry, report }: Pick<WorkloadView, "entry" | "report">): number | undefined {
+  if (entry === undefined) return undefined;
+  if (hasAnswered(entry, report)) return entry.generation;
+  return entry.retried === report?.generation ? entry.retried : undefined;
+}
+
 /** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
 export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
   if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
@@ -132,7 +139,7 @@ export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: 
 
 /** The caller has checked that the deployment is placed on the device. */
 export function deploymentTarget(deployment: StagedDeployment, view: WorkloadView): Target {
-  const { device, entry, heartbeatAtMs, isOnHold, report } = view;
+  const { device, entry, heartbeatAtMs, info, isOnHold, report } = view;
   const isOnline = device.status?.liveness === "Online";
   const { problem, stage } = stageOf(deployment.resource, view);
   const slot = stage === "due" ? "wants" : stage === "underWay" ? "uses" : undefined;
@@ -147,8 +154,9 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
     isOnHold,
     hasCanaryLabel: isCanary(device.metadata),
     // Any agent reports a restarted container as failed, so being ready again is a new spell with another start.
+    // A boot starts the containers anew too, but may leave the report as it is.
     process: stage === "done" && report
-      ? { id: report.spell ?? 0, boot: view.boot, sinceMs: report.receivedAtMs }
+      ? { id: report.spell ?? 0, boot: info?.boot, sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0) }
       : undefined,
     heartbeatAtMs,
     toldAtMs: device.status && entry?.identity === deploymentChange(deployment.resource).identity
@@ -250,10 +258,12 @@ function lifeOf(
 ): Life | undefined {
   if (isOnHold) return undefined;
   if (entry === undefined) return { cohort, content: "", tookAtMs: 0, silentSinceMs, restartingSinceMs: undefined };
-  const state = entryState(entry.generation, report);
+  const taken = takenGeneration({ entry, report });
+  // A silent device cannot answer a retry, so its last report stands.
+  const state = entryState(silentSinceMs === undefined ? entry.generation : taken ?? entry.generation, report);
   const hasCrashed = state === "failed" && CRASHES.has(report?.reason);
   // A workload may cut its device off before that can report how the change went.
-  const hasVanished = state === "pending" && hasAnswered(entry, report) && silentSinceMs !== undefined;
+  const hasVanished = state === "pending" && taken !== undefined && silentSinceMs !== undefined;
   if (report === undefined || !(state === "ready" || hasCrashed || hasVanished)) return undefined;
   // An entry that is younger than its report was only written again, as after a restore.
   const tookAtMs = Math.min(entry.receivedAtMs, report.receivedAtMs);

@@ -28,6 +28,7 @@ import {
   isUntaken,
   ranWell,
   type StagedDeployment,
+  takenGeneration,
   type WorkloadView,
 } from "./rollout.ts";
 
@@ -63,7 +64,8 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     const past = ranWell(deployment, facts).slice(0, RAN_WELL_MAX);
     // After a restore a generation can come twice, and the report on one would pass for that on the other.
     const generation = document.generation + Number(document.generation === entry?.generation);
-    return defined({ ...document, generation, ranWell: past.length > 0 ? past : undefined });
+    const retried = entry?.version === workloadVersion(document.podmanV0) ? takenGeneration(facts) : undefined;
+    return defined({ ...document, generation, ranWell: past.length > 0 ? past : undefined, retried });
   };
 
   if (entry === undefined && report?.generation !== undefined) {
@@ -80,8 +82,9 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     const generation = workloadGeneration + Number(workloadGeneration === report?.generation);
     return { put: given(presentEntry(resource, generation)), reliesOn: "open" };
   }
-  // A device that has lost its place must not start when it comes back.
-  if (isClosed && isUntaken(facts) && !isGoodWorkload(deployment, entry?.version)) {
+  // A device that has lost its place must not start when it comes back. One that runs the workload already keeps it.
+  const runsIt = takenGeneration(facts) !== undefined && report?.phase !== "failed";
+  if (isClosed && isUntaken(facts) && !runsIt && !isGoodWorkload(deployment, entry?.version)) {
     if (interim !== undefined && entry?.ranWell[0] === workloadVersion(interim.podmanV0)) {
       return { put: given(interim), reliesOn: "closed" };
     }
@@ -91,10 +94,10 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
     if (entry.version !== workloadVersion(interim.podmanV0)) return { put: given(interim), reliesOn: "closed" };
   }
   if (hasChange) {
-    const { document, generation, ranWell: past } = entry;
+    const { document, generation, ranWell: past, retried } = entry;
     const wanted = presentEntry(resource, generation);
     if (document.rollBack === rollBack && document.name === wanted.name && document.schema === wanted.schema) return {};
-    return { put: defined({ ...wanted, ranWell: past.length > 0 ? [...past] : undefined }) };
+    return { put: defined({ ...wanted, ranWell: past.length > 0 ? [...past] : undefined, retried }) };
   }
   if (!isClosed || interim === undefined) return {};
   // Its entry and its report were both lost. It reports again, and must not go back meanwhile.
@@ -108,6 +111,9 @@ export function assignWorkload(deployment: StagedDeployment, facts: AssignmentFa
 function canTakeBack(deployment: StagedDeployment, facts: AssignmentFacts): boolean {
   const interim = interimOf(deployment);
   if (isGoodWorkload(deployment)) return true;
+  // It may be silent because of this workload. A retry can wait until it is back.
+  const { content } = deploymentChange(deployment.resource);
+  if (facts.entry?.version === content && takenGeneration(facts) !== undefined) return false;
   if (facts.report === undefined) return facts.entry === undefined || isUntaken(facts);
   return interim !== undefined && ranWell(deployment, facts)[0] === workloadVersion(interim.podmanV0);
 }

@@ -77,6 +77,12 @@ export function withdrawnCanary(canary: Canary, retired: DeviceSpec["retired"], 
   return { canary, state: "CanaryWithdrawn", problem: retired ? how : `is no longer a target of this ${noun}` };
 }
 
+/** Whether the device has booted since its soak began. A report on containers does not show that: they are ready again. */
+export function hasRebooted({ soak }: Canary, target: Target | undefined): boolean {
+  const boot = target?.process?.boot;
+  return soak?.boot !== undefined && boot !== undefined && boot !== soak.boot;
+}
+
 export function judgeCanary(canary: Canary, target: Target, soakMs: number): CanaryVerdict {
   const { deferral, heartbeatAtMs = 0, problem = "", process, stage } = target;
   const held = (state: HoldReason, problem: string) => ({ canary, state, problem });
@@ -86,6 +92,7 @@ export function judgeCanary(canary: Canary, target: Target, soakMs: number): Can
   if (canary.soak !== undefined && process !== undefined && process.id !== canary.soak.process) {
     return held("CanaryRestarted", "restarted its agent after the upgrade");
   }
+  if (hasRebooted(canary, target)) return held("CanaryRestarted", "rebooted during its soak");
   if (!target.isOnline) return held("CanarySilent", "has stopped sending heartbeats");
   if (stage === "done" && process !== undefined) {
     const { boot, id, sinceMs } = process;

@@ -172,7 +172,7 @@ export class Staging {
       entry: deviceEntry(this.#cache.held(id).entries.get(uid)),
       report: this.#cache.reports(id).get(uid),
       heartbeatAtMs: fleet.device(id)?.documents[BUCKETS.deviceHeartbeat]?.receivedAtMs,
-      boot: fleet.device(id)?.documents[BUCKETS.deviceInfo]?.value?.boot,
+      info: fleet.device(id)?.documents[BUCKETS.deviceInfo]?.value,
     };
   }
 
@@ -201,7 +201,7 @@ export class Staging {
       entry: entry === null ? undefined : deviceEntry(readEntry(entry, uid, interner).held),
       report: report === null ? undefined : readReport(report, id, uid, interner).held,
       heartbeatAtMs: heartbeat?.receivedAtMs,
-      boot: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value?.boot,
+      info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });
   }
 }

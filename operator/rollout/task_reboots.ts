@@ -1,5 +1,5 @@
 /**
- * Tells a reboot that the fleet asked for from a crash, for a device whose agent has restarted during its soak.
+ * Tells a reboot that the fleet asked for from a crash, for a device that has booted during its soak.
  *
  * @module
  */
@@ -7,7 +7,7 @@ import { BUCKETS, documentMaxBytes, systemUpgradeFilter } from "../../contracts/
 import { decodeBytes } from "../../contracts/codec.ts";
 import type { Canary, RolloutRecord } from "../../contracts/rollout.ts";
 import { isTerminalSystemPhase, systemUpgradeStatus } from "../../contracts/system_upgrade.ts";
-import type { Target } from "../../fleet/rollout/canaries.ts";
+import { hasRebooted, type Target } from "../../fleet/rollout/canaries.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { tryDecode } from "../runtime/documents.ts";
 
@@ -27,8 +27,7 @@ export class TaskReboots {
   async among(record: RolloutRecord, target: (deviceId: string) => Target | undefined): Promise<Set<string>> {
     const rebooted = new Set<string>();
     for (const { id, soak } of [...record.members, ...record.cohorts?.flatMap(({ soaks }) => soaks) ?? []]) {
-      const process = soak && !this.#unexplained.has(soak) ? target(id)?.process : undefined;
-      if (!soak || process?.boot === undefined || process.id === soak.process || process.boot === soak.boot) continue;
+      if (!soak || this.#unexplained.has(soak) || !hasRebooted({ id, soak }, target(id))) continue;
       if (await this.#explains(id, Date.parse(soak.since))) rebooted.add(id);
       else this.#unexplained.add(soak);
     }
@@ -41,9 +40,9 @@ export class TaskReboots {
     await (await this.#bucket(name)).snapshot(systemUpgradeFilter(deviceId), ({ receivedAtMs, value: bytes }) => {
       const { value } = tryDecode(() => decodeBytes(systemUpgradeStatus, bytes, documentMaxBytes(name)));
       if (value === undefined) return;
-      const hasRebooted = value.reason === "Rebooted" || value.transitions.some(({ phase }) => phase === "rebooting");
+      const wentDown = value.reason === "Rebooted" || value.transitions.some(({ phase }) => phase === "rebooting");
       // A device may go down before it has reported that it will.
-      isExplained ||= !isTerminalSystemPhase(value.phase) || (hasRebooted && receivedAtMs >= sinceMs);
+      isExplained ||= !isTerminalSystemPhase(value.phase) || (wentDown && receivedAtMs >= sinceMs);
     });
     return isExplained;
   }

@@ -1,4 +1,10 @@
 import { assertEquals, assertMatch } from "@std/assert";
+import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
+import { conditionOf } from "../../../fleet/conditions.ts";
+import { bytesOf } from "../../../testing/bytes.ts";
+import { RUN_ID } from "../../../testing/samples/task_samples.ts";
+import { systemStatus } from "../../../testing/scripted/scripted_system.ts";
+import type { ModelDevice } from "../releases/simulated_fleet.ts";
 import { type ContainerFleet, containerTest as test, image } from "./container_fleet.ts";
 
 /** Three devices that ran `a`, and have passed the soak of `tag`. */
@@ -52,3 +58,53 @@ test("the brake lifts when the containers recover, and devices that join then ge
   await world.run(4);
   assertEquals([world.pastOf("joiner"), (await world.deployment()).status?.lastGoodGeneration], ["b", 2]);
 });
+
+/** A device that has soaked for half of its ten seconds. */
+async function halfSoaked(world: ContainerFleet, id: string): Promise<ModelDevice> {
+  const device = await world.add(id);
+  await world.operator();
+  await world.deploy({ ...image("a"), soakSeconds: 10 });
+  await world.untilCondition("Ready Soaking");
+  await world.run(5);
+  return device;
+}
+
+for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a first wave", "WaveFailed"]] as const) {
+  test(`a deployment is held if ${who} reboots by itself, although its report stays the same`, async (world) => {
+    Object.assign(await halfSoaked(world, id), { bootId: "after a kernel panic" }).restart();
+    await world.untilCondition(`Held ${hold}`);
+  });
+
+  test(`the containers of ${who} soak anew when a task reboots it`, async (world) => {
+    const device = await halfSoaked(world, id);
+    const report = bytesOf(systemStatus({ attemptId: RUN_ID, deviceId: id, runId: RUN_ID }, "rebooting"));
+    world.broker.stream(BUCKETS.systemUpgradeStatus)?.write(systemUpgradeKey(id, RUN_ID), report, null, false);
+    Object.assign(device, { bootId: "after the task" }).restart();
+    await world.run(9);
+    assertEquals(conditionOf(await world.deployment(), "Ready")?.reason, "Soaking");
+    await world.untilCondition("Ready AllReady");
+  });
+}
+
+for (const [when, seconds] of [["before their silence shows", 0], ["during an outage that hides it", 12]] as const) {
+  test(`devices that a workload has silenced still count, and keep it, after a retry ${when}`, async (world) => {
+    const devices = await world.addMany(12);
+    await world.operator();
+    await world.deploy({ ...image("a"), soakSeconds: 0 });
+    await world.untilCondition("Ready AllReady");
+    await world.deploy({ ...image("b"), soakSeconds: 100 });
+    await world.run(4);
+    const spared = devices.filter(({ id }) => world.pastOf(id) === "a");
+    for (const device of devices) device.isOnline = false;
+    await world.run(seconds);
+    await world.deploy({ revision: 2 });
+    await world.run(12);
+    for (const device of spared) device.isOnline = true;
+    await world.untilCondition("Held DevicesSilent");
+    await world.run(4);
+    assertEquals((await world.deployment()).status?.rollout?.dying, 10);
+    for (const device of devices) device.isOnline = true;
+    await world.run(4);
+    assertEquals(world.pasts["a b a"] ?? world.pasts["a b a b"], undefined);
+  });
+}
