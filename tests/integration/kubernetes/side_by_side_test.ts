@@ -18,7 +18,7 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 
 const test = sharedApiServer(installCrds);
 
-const RELEASE = release({ name: "stable" }).spec;
+const RELEASE = { ...release({ name: "stable" }).spec, soakSeconds: 0 };
 const WORKLOAD = deployment({ name: "web", soakSeconds: 0 }).spec;
 const EDGE = { groups: ["edge"] };
 
