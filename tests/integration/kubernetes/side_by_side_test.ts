@@ -258,6 +258,9 @@ test("a fleet moves into a cluster and back without a restart or a second upgrad
   await fleetctl("apply -f -", manifest("AgentRelease", "good", { ...RELEASE, version: "1.2.0", priority: 1 }));
   await reaches("UpToDate");
   await runs("old 1", "web 2");
+  for (const name of ["release/good", "deployment/web", "deployment/old"]) {
+    await fleetctl(`wait ${name} --for condition=Ready --timeout 2m`);
+  }
   await fleet.settled();
   await stop();
   await embedded.create("TaskRun", { name: "upgrade", labels: {}, spec: runSpec() });
