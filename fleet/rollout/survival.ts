@@ -70,7 +70,8 @@ export function judgeSurvival(record: RolloutRecord, facts: SurvivalFacts): Surv
   if (witness !== undefined && !isCounted(witness)) return undefined;
 
   const since = countedSince(record);
-  const fromMs = since === undefined ? 0 : Date.parse(since);
+  // Deaths are counted by the second, and a container's is dated by its entry, which may follow within that second.
+  const fromMs = since === undefined ? 0 : Math.floor(Date.parse(since) / 1_000) * 1_000;
   const [loss] = [...losses(record, fromMs, facts).take(1)];
   if (loss === undefined) return fewDying(peers.filter((group) => group.content === content), fromMs);
   const device = witness ?? loss.changed.flatMap(({ dead }) => [...dead[loss.symptom].ids]).at(-1) ?? "";

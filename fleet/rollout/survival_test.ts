@@ -100,6 +100,14 @@ Deno.test("proceeding accepts the deaths so far, and no later ones", () => {
   assertEquals(judgeSurvival(proceeded, factsOf([[5, silent(5)], [5, silent(15)]]))?.dying, 5);
 });
 
+Deno.test("containers count if they got the change in the second in which the rollout began or proceeded", () => {
+  const since = new Date(TOOK_MS + 200).toISOString();
+  const facts = factsOf([[3, { tookAtMs: TOOK_MS + 300, restartingSinceMs: TOOK_MS + 300 }]]);
+  for (const members of [{ content: { name: "new", since } }, { proceededAt: since }]) {
+    assertEquals(judgeSurvival(record(members), facts)?.hold?.reason, "DevicesRestarting");
+  }
+});
+
 Deno.test("containers that fail long after a change do not start a hold, but keep one in force", () => {
   const facts = factsOf([[3, { restartingSinceMs: TOOK_MS }]], 90);
   assertEquals(judgeSurvival(record(), facts), {});
