@@ -13,9 +13,11 @@ const SEEDS = Number(Deno.env.get("HARMONY_MODEL_SEEDS") ?? 4);
 for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
   Deno.test(`bad changes stop and good ones finish, whatever else happens to the fleet (seed ${seed})`, async () => {
     await using story = new Story(seed);
-    const { random } = Math;
+    const [{ random }, { now }] = [Math, performance];
     // The operator's retries have jitter.
     Math.random = seededRandom(seed);
+    // Long work yields to a real timer when its time slice is over, which would make the story depend on the machine's load.
+    performance.now = () => 0;
     try {
       await story.tell();
     } catch (cause) {
@@ -24,6 +26,7 @@ for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
       });
     } finally {
       Math.random = random;
+      performance.now = now;
     }
   });
 }
