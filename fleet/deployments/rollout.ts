@@ -149,6 +149,7 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
     life: lifeOf({ ...entrant, isOnHold, silentSinceMs: device.status && silentSinceMs(device.status) }, view),
     ...problem === undefined ? {} : { problem },
     stage,
+    goesFirst: runsUnknown(deployment, view),
     slot: isOnline && !isOnHold ? slot : undefined,
     isOnline,
     isOnHold,

@@ -33,6 +33,8 @@ export interface Target {
   readonly cohort: string;
   /** Whether it ran exactly this content well before this rollout. It then skips the canaries and the waves. */
   readonly hasRunBefore: boolean;
+  /** Whether it may have the change already, although the record of that was lost. */
+  readonly goesFirst?: boolean;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
   readonly hasCanaryLabel: boolean;
@@ -54,13 +56,14 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
 }
 
 /**
- * A canary that cannot start now is not chosen, so it blocks nothing.
+ * A canary that cannot start now is not chosen, so it blocks nothing. They get their places in the order of the result.
  *
  * @param candidates The targets that have the canary label; undefined for one that cannot be read
  */
 export function chooseCanaries(candidates: ReadonlyMap<string, Target | undefined>): Canary[] {
   const ids = [...candidates].filter(([, target]) => target?.isOnline && !target.isOnHold).map(([id]) => id);
-  return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
+  const rank = (id: string) => candidates.get(id)?.goesFirst ? 0 : 1;
+  return ids.sort().sort((a, b) => rank(a) - rank(b)).slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
 export interface CanaryVerdict {

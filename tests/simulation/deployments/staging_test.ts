@@ -202,27 +202,36 @@ test("a change that reuses a generation after a restore does not pass for what t
   assertEquals(world.pasts, { "a b": 2, "a b crash": 1 });
 });
 
-test("a bad change that is applied again after a restore goes to the devices that have it", async (world) => {
-  const { stop } = await start(world, 12);
-  const kept = [BUCKETS.resources, BUCKETS.releaseRollout];
-  const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
-  const spared = world.devices.slice(0, 2);
-  for (const device of spared) device.isOnline = false;
-  await world.run(10);
-  await world.deploy(image("missing"));
-  await world.run(4);
-  for (const device of spared) device.isOnline = true;
-  await world.untilCondition("Held WaveFailed");
-  await stop();
-  await world.lose(BUCKETS.desiredState);
-  for (const [index, name] of kept.entries()) {
-    for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
-  }
-  await world.deploy(image("missing"));
-  await world.operator();
-  await world.untilCondition("Held WaveFailed");
-  assertEquals(world.pasts, { "a": 2, "a missing": 10 });
-});
+for (
+  const [who, labels, hold] of [["", {}, "WaveFailed"], [
+    ", among canaries too",
+    { canary: "true" },
+    "CanaryFailed",
+  ]] as const
+) {
+  test(`a bad change that is applied again after a restore goes to the devices that have it${who}`, async (world) => {
+    const { stop } = await start(world, 12);
+    const kept = [BUCKETS.resources, BUCKETS.releaseRollout];
+    const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
+    const spared = world.devices.slice(0, 2);
+    for (const device of spared) device.isOnline = false;
+    await world.run(10);
+    await world.deploy(image("missing"));
+    await world.run(4);
+    for (const device of spared) device.isOnline = true;
+    await world.untilCondition("Held WaveFailed");
+    await stop();
+    await world.lose(BUCKETS.desiredState);
+    for (const [index, name] of kept.entries()) {
+      for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
+    }
+    await world.deploy(image("missing"));
+    for (const { id } of world.devices) await world.edit(id, labels);
+    await world.operator();
+    await world.untilCondition(`Held ${hold}`);
+    assertEquals(world.pasts, { "a": 2, "a missing": 10 });
+  });
+}
 
 test("a device keeps a paused change if its entry and its report are lost", async (world) => {
   await world.add("c1");
