@@ -199,4 +199,29 @@ export class Referee {
     assertEquals(started.length, canaries.length + wave + returning, problem);
     assert(canaries.every((id) => started.includes(id)), problem);
   }
+
+  /** What each device has been told to do. */
+  orders(kind: Kind): Map<string, string> {
+    const bucket = kind === "release" ? BUCKETS.upgradeIntent : BUCKETS.desiredState;
+    return new Map(this.#world.machines.keys().map((id) => [id, [...this.#world.inbox(bucket, id).values()].join()]));
+  }
+
+  /**
+   * The same for the text of `undo`, `retry` and `proceed`. It gives bounds: a device that has the content already is told,
+   * starts nothing, and frees its slot at once.
+   *
+   * @param before The {@link orders} at `sinceMs`
+   */
+  judgeDryRun(kind: Kind, text: string, sinceMs: number, before: ReadonlyMap<string, string>): void {
+    const count = (lines: RegExp) => text.matchAll(lines).reduce((sum, [, devices]) => sum + Number(devices), 0);
+    const atOnce = count(/(?:at once|canaries first|wave|soaks|are over): (\d+) device/g);
+    const queued = count(/allows: (\d+) device/g);
+    const told = [...this.orders(kind)].filter(([id, order]) => order !== before.get(id)).map(([id]) => id);
+    const started = this.starts.filter((start) => start.kind === kind && start.atMs > sinceMs)
+      .filter(({ content }) => content === this.wishes[kind]?.content).map(({ machine }) => machine.id);
+    assert(
+      told.length >= atOnce && started.length <= atOnce + queued,
+      `[${told}] were told, and [${started}] started, after:\n${text}`,
+    );
+  }
 }

@@ -235,9 +235,22 @@ export class Story implements AsyncDisposable {
       }
       return await this.#change(kind, undefined);
     }
+    if (this.#chance(0.3)) await this.#steer(kind, "retry");
     if (this.#chance(0.3)) await this.#command(`${kind} pause ${name}`);
-    await this.#command(`${kind} undo ${name}`);
+    await this.#steer(kind, "undo");
     assertEquals(this.#referee.wishes[kind]?.content, this.#lastGood[kind], "undo went to the wrong content");
+  }
+
+  /** Runs a command, and compares what follows with its dry run if nothing else is under way. */
+  async #steer(kind: Kind, verb: "undo" | "retry" | "proceed"): Promise<void> {
+    const line = `${kind} ${verb} ${RESOURCES[kind].name}`;
+    const preview = await this.world.command(`${line} --dry-run`);
+    const isQuiet = this.world.machines.values().every((machine) => machine.isOnline && !machine.isBusyWith(kind));
+    const [sinceMs, orders] = [this.world.nowMs(), this.#referee.orders(kind)];
+    await this.#command(line);
+    if (!isQuiet) return;
+    await this.#run(PREVIEW_S);
+    this.#referee.judgeDryRun(kind, preview, sinceMs, orders);
   }
 
   /** Good changes must now reach every device, and nobody helps unless a hold names a device that was meddled with. */
@@ -261,7 +274,7 @@ export class Story implements AsyncDisposable {
         const isExplained = device !== undefined && (device.traits.isBroken || this.#meddledWith.has(device.id));
         if (isExplained && /^(CanaryFailed|CanaryRestarted|CanaryWithdrawn|WaveFailed)$/.test(hold?.reason ?? "")) {
           this.world.note(`held: ${hold?.message}`);
-          await this.#command(`${kind} proceed ${RESOURCES[kind].name}`);
+          await this.#steer(kind, "proceed");
         }
       }
       if (unfinished.length === 0) break;
