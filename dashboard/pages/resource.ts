@@ -11,10 +11,11 @@ import { duration } from "../../fleet/display/format.ts";
 import { type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { type Description, phaseTone, placementFields } from "../../fleet/kind.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
-import { STAGED } from "../../fleet/kinds/staged.ts";
-import type { ResourceOf, StagedKind } from "../../fleet/resource_store.ts";
+import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
+import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/rollout/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/history.ts";
+import { readWayBack } from "../../fleet/rollout/way_back.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
@@ -89,6 +90,8 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
     progress?.(visit, resource),
     history?.(visit, name, true),
   ]);
+  const isUndoRefused = isStaged(resource) && await refusesUndo(visit, resource);
+  const actions = actionsFor(kind, resource, nowMs).filter(({ label }) => !(isUndoRefused && label === "Undo"));
   for (const note of described?.notes ?? []) visit.notes.add(note);
   // The history below has every rollout.
   const blocks = described?.blocks.filter((block) => !("title" in block && block.title === "Rollouts")) ?? [];
@@ -96,7 +99,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
     .map(([field, value]) => LEAD_FIELDS.includes(field) && value && [" · ", cell(value)]);
   const cards = report.findings.filter((finding) => finding.subject === subject).map((one) => findingCard(visit, one));
   const body = [
-    heading(name, [capitalized(word), lead], controls(visit, actionsFor(kind, resource, nowMs), name)),
+    heading(name, [capitalized(word), lead], controls(visit, actions, name)),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     course,
     described ? [advicePanel(described.advice), description(blocks)] : READING,
@@ -206,4 +209,11 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<C
       ],
     }]),
   ];
+}
+
+/** False until the history has been read. */
+async function refusesUndo(visit: Visit, resource: StagedResource): Promise<boolean> {
+  const { generation, uid } = resource.metadata;
+  const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readWayBack(resource, fleet));
+  return way !== undefined && way.lastGood === undefined;
 }
