@@ -10,7 +10,7 @@ import { type Decoder, flag, integer, list, object, optional } from "./codec.ts"
 import { canonicalDigest } from "./digest.ts";
 import { type FleetDeploymentSpec, fleetDeploymentSpec } from "./fleet_deployment.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid, version } from "./formats.ts";
-import { HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX, RELEASE_ARTIFACTS_MAX } from "./limits.ts";
+import { HISTORY_DEAD_MAX, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX, RELEASE_ARTIFACTS_MAX } from "./limits.ts";
 import { type PodmanV0, podmanV0 } from "./podman_workload.ts";
 
 /** Schema version of the documents in this file. */
@@ -55,6 +55,7 @@ const rollout = {
   startedAt: instant,
   end: optional(object({ reason, at: instant })),
   good: optional(flag),
+  died: optional(object({ at: instant, devices: list(deviceId, HISTORY_DEAD_MAX, 1) })),
   artifacts: optional(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1)),
   podmanV0: optional(podmanV0),
 };
@@ -93,6 +94,8 @@ export type RolloutHistoryRecord = {
   readonly end?: { readonly reason: string; readonly at: string };
   /** Whether it passed its soak and reached its devices without being held. Earlier operators did not record it. */
   readonly good?: boolean;
+  /** Some or all of the devices whose deaths last held it, and when the last one died. A `proceed` removes it. */
+  readonly died?: { readonly at: string; readonly devices: string[] };
   /** What a release rolled out. Earlier operators did not record it. */
   readonly artifacts?: ReleaseArtifact[];
   /** What a deployment rolled out, unless that is too large for a record. */

@@ -360,6 +360,8 @@ export const COMMAND_REPORT_MAX_BYTES = 8 * KIB;
 export const COMMAND_NAME_MAX_CHARS = 256;
 /** Maximum size of the record of an ended run, in bytes: its spec at the limits of groups and labels. */
 export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
+/** How many dead devices a rollout's record names. */
+export const HISTORY_DEAD_MAX = 50;
 /** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
 export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
 /** Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its own. */

@@ -17,6 +17,7 @@ import type { StagedKind } from "../../fleet/resource_store.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
   readControlPlaneState,
+  readDeadlyRollouts,
   readDeploymentTally,
   readOverdueWork,
   readRunTally,
@@ -122,6 +123,7 @@ export class Visit {
       this.read("buckets", (fleet) => fleet.bucketUsage()),
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
+      this.#check("deaths", (fleet) => readDeadlyRollouts(view, fleet)),
       this.#check("undo", (fleet) => readUndoable(view, fleet)),
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),
     ]);

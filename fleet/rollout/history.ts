@@ -8,12 +8,14 @@
  */
 import { defined } from "../../contracts/defined.ts";
 import { type FailureReason, HISTORY_SCHEMA, type RolloutHistoryRecord } from "../../contracts/history.ts";
-import { TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
+import { HISTORY_DEAD_MAX, TASK_HISTORY_MAX_BYTES } from "../../contracts/limits.ts";
 import type { StoredMetadata } from "../../contracts/resource.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
+import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { type Block, numberColumn, section, tableBlock, toned } from "../display/blocks.ts";
 import { ageOf, joined, withDetail } from "../display/format.ts";
 import { brakeApplies } from "./brake.ts";
+import { type Peers, SYMPTOMS } from "./survival_index.ts";
 import type { Tally } from "./tally.ts";
 import type { Verdict } from "./verdict.ts";
 
@@ -33,6 +35,27 @@ export interface RolloutSnapshot {
   /** The earliest sign of this version and revision. */
   readonly startMs: number;
   readonly verdict?: Verdict;
+  readonly deaths?: Deaths | undefined;
+}
+
+/** The deaths that hold a rollout, and until when a person has accepted them. */
+export interface Deaths {
+  readonly died: RolloutHistoryRecord["died"];
+  readonly acceptedAt: string | undefined;
+}
+
+export function deathsOf({ content, hold, proceededAt }: RolloutRecord, peers: readonly Peers[]): Deaths {
+  const symptom = SYMPTOMS.find((symptom) => symptom === hold?.reason);
+  const dead = peers.flatMap((group) => symptom && group.content === content?.name ? group.dead[symptom] : []);
+  const devices = dead.values().flatMap(({ ids }) => ids).take(HISTORY_DEAD_MAX).toArray().sort();
+  const at = new Date(Math.max(0, ...dead.map(({ times }) => times.lastMs ?? 0))).toISOString();
+  return { died: devices.length === 0 ? undefined : { at, devices }, acceptedAt: proceededAt };
+}
+
+/** The dead stay on record when the hold ends, because it also ends when another resource takes them over. */
+function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<Deaths> = {}) {
+  const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
+  return defined({ ...record, died: isAccepted ? undefined : died });
 }
 
 function countsOf({ tally }: RolloutSnapshot): RolloutCounts {
@@ -58,6 +81,7 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
     startedAt,
     end: continued?.end,
     good: continued === undefined ? false : continued.good,
+    died: continued?.died,
   });
 }
 
@@ -128,7 +152,13 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
       : isNews(snapshot, known)
       ? recordOf(snapshot, known)
       : known;
-    records[known === undefined ? records.length : records.indexOf(known)] = withContent(furthest, snapshot);
+    const next = withContent(withDeaths(furthest, snapshot.deaths), snapshot);
+    records[known === undefined ? records.length : records.indexOf(known)] = next;
+    // To proceed with a retry accepts the deaths of the earlier attempts too.
+    for (const [index, record] of records.entries()) {
+      if (record.uid !== next.uid || record.version !== next.version) continue;
+      records[index] = withDeaths(record, { acceptedAt: snapshot.deaths?.acceptedAt });
+    }
   }
   const present = resource && rolloutOf(resource, records);
   const own = resource && resourceIdentity(resource.metadata);

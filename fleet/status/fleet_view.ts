@@ -8,6 +8,7 @@ import type { AgentRelease } from "../../contracts/agent_release.ts";
 import type { BucketName } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import type { RolloutHistoryRecord } from "../../contracts/history.ts";
 import type { TaskRun } from "../../contracts/task_run.ts";
 import type { TaskSchedule } from "../../contracts/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
@@ -15,6 +16,7 @@ import type { ControlPlane } from "../alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
 import { NAMED_DEVICES_MAX } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
+import type { StagedKind } from "../resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { FleetCounts } from "./fleet_counts.ts";
@@ -50,6 +52,8 @@ export class FleetView {
   controlPlane: ControlPlane = {};
   /** The UIDs of the releases and deployments that are in trouble and have something to go back to. */
   undoable: ReadonlySet<string> = new Set();
+  /** The rollouts that dying devices have held, newest first, including those of deleted resources. */
+  deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();

@@ -5,15 +5,21 @@
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
 import { workloadVersion } from "../../contracts/deployment_rollout.ts";
+import type { Device } from "../../contracts/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { HISTORY_DEAD_MAX } from "../../contracts/limits.ts";
 import type { RolloutHold } from "../../contracts/rollout.ts";
+import { isTerminalPhase } from "../../contracts/agent_upgrade.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../conditions.ts";
-import { counted } from "../display/format.ts";
+import { isHeld, isSilent } from "../devices/health.ts";
+import { counted, someNames } from "../display/format.ts";
 import { dyingText, holdInForce } from "../rollout/conditions.ts";
 import { isDyingHold } from "../rollout/survival.ts";
+import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import type { Finding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
+import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
 type Staged = AgentRelease | FleetDeployment;
 
@@ -78,16 +84,58 @@ export function holdFinding(resource: Staged, view: FleetView, failures: readonl
       command: describe,
     };
   }
-  const isSilent = hold.reason === "DevicesSilent";
+  const areSilent = hold.reason === "DevicesSilent";
   return {
     ...common,
     code: dying,
     urgent: true,
-    what: `${title} is held: devices ${isSilent ? "fall silent" : "keep restarting or failing"} after they take it`,
+    what: `${title} is held: devices ${areSilent ? "fall silent" : "keep restarting or failing"} after they take it`,
     why: why.toSpliced(1, 0, `One of them is ${hold.device}`),
-    next: isSilent
+    next: areSilent
       ? `No more devices get it until these are heard from again; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but those that have it keep it until someone takes it back",
     command: undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`,
   };
+}
+
+/**
+ * Devices that died of a change which has since been undone, retried, replaced or deleted. That ends the hold, but
+ * revives nobody. After as long as any silence is urgent, they are left to the findings about devices.
+ *
+ * @param others Every other finding, so that no death is reported twice
+ */
+export function leftForDead(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
+  const findings: Finding[] = [];
+  for (const { kind, record: { died, end, name, version } } of view.deadly) {
+    if (died === undefined || end === undefined || nowMs - Date.parse(died.at) > SILENCE_URGENT_FOR_MS) continue;
+    const { dying: code, noun } = WORDS[kind];
+    const subject = `${noun}/${name}`;
+    const dead = died.devices.filter((id) => isStillDead(view.devices.get(id), version, Date.parse(died.at)));
+    const urgent = dead.length >= URGENT_DEVICES_MIN;
+    const isReported = [...others, ...findings]
+      .some((other) => other.code === code && other.subject === subject && (other.urgent || !urgent));
+    if (dead.length === 0 || isReported) continue;
+    const devices = `${died.devices.length === HISTORY_DEAD_MAX ? "at least " : ""}${counted(dead.length, "device")}`;
+    findings.push({
+      code,
+      urgent,
+      subject,
+      what: `${kind === "AgentRelease" ? "Version" : "Workload"} ${version} has left ${devices} down`,
+      why: [`No recovery since taking it: ${someNames(dead)}`],
+      since: died.at,
+      next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +
+        `the ${kind === "AgentRelease" ? "agent" : "containers"} on site; hold or retire those that must wait`,
+      command: shell`fleetctl describe device ${dead[0]}`,
+    });
+  }
+  return findings;
+}
+
+function isStillDead(device: Device | undefined, version: string, diedByMs: number): boolean {
+  if (device?.status === undefined || device.spec.retired !== undefined || isHeld(device)) return false;
+  const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
+  if (agentVersion === version && restartingSince !== undefined) return true;
+  // A device that fell silent in the middle of an upgrade turns `Lost` later, which moves `livenessSince`.
+  const since = upgrade === undefined || isTerminalPhase(upgrade.phase) ? livenessSince : upgrade.updatedAt;
+  return isSilent(status) && Date.parse(since) <= diedByMs;
 }

@@ -42,6 +42,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     usage.problem,
     await readOverdueWork(view, fleet, listedAtMs),
     await readControlPlaneState(view, fleet),
+    await readDeadlyRollouts(view, fleet),
   ];
   await readUndoable(view, fleet);
   for (const run of reportedRuns(view, fleet.nowMs())) problems.push(await readRunTally(view, fleet, run));
@@ -84,6 +85,16 @@ export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise
     if (await offersUndo(resource, fleet)) undoable.add(resource.metadata.uid);
   }
   view.undoable = undoable;
+}
+
+export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): Problem {
+  if (view.counts.silent + view.counts.withProblem("AgentsRestarting") === 0) return undefined;
+  const [releases, deployments] = [await fleet.rollouts(), await fleet.deploymentRollouts()];
+  view.deadly = [
+    ...releases.found.map((record) => ({ kind: "AgentRelease" as const, record })),
+    ...deployments.found.map((record) => ({ kind: "FleetDeployment" as const, record })),
+  ].filter(({ record }) => record.died !== undefined);
+  return releases.problem ?? deployments.problem;
 }
 
 export async function readControlPlaneState(view: FleetView, fleet: FleetAccess): Problem {

@@ -22,6 +22,7 @@ import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
 import type { SiteCounts } from "./fleet_counts.ts";
 import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
+import { leftForDead } from "./hold_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { isStopped, rolloutFindings } from "./rollout_findings.ts";
 import { taskFindings } from "./task_findings.ts";
@@ -101,6 +102,7 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
 
 function allFindings(view: FleetView, nowMs: number): Finding[] {
   const findings = [fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
+  findings.push(...leftForDead(view, nowMs, findings));
   // These two report whatever is not known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
   return withoutEchoedSilence(findings, view, nowMs);

@@ -66,7 +66,7 @@ export async function reviewChange<K extends ResourceKind>(
   const action = `${verb} ${partialList(shown, named.size)}`;
   const hasEffect = impact.newAttempts > 0 || impact.workloadsChanged > 0;
   // A retry gives a new revision to devices that run the workload already, but nothing starts on them.
-  const starts = hasEffect ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0 }));
+  const starts = hasEffect ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
   const lines = startLines(starts, terminal.paint, named.size === 1 ? shown[0] : undefined);
   if (dryRun) {
     await terminal.out(

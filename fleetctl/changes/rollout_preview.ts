@@ -29,6 +29,8 @@ export interface RolloutStart {
   readonly wave: number;
   /** How many would start at once because they have run it well before. */
   readonly returning: number;
+  /** How many have run it well before, but are offline and would get it only when they return. */
+  readonly offline: number;
   /** How many would wait only for a slot of `maxInFlight`. */
   readonly queued: number;
   /** How many would wait for the canaries, a later wave, or the end of a pause or hold. */
@@ -103,10 +105,12 @@ function predictStart(
   const members = new Set(record.members.map(({ id }) => id));
   const roles = Object.groupBy(gates.keys(), (id) => {
     const gate = paused ? undefined : gates.get(id);
+    const target = targets.get(id);
+    if ((gate === "open" || gate === "Queued") && target?.hasRunBefore && !target.isOnline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
-    return targets.get(id)?.hasRunBefore ? "returning" : members.has(id) ? "canaries" : "wave";
+    return target?.hasRunBefore ? "returning" : members.has(id) ? "canaries" : "wave";
   });
-  const { canaries = [], queued = [], returning = [], waiting = [], wave = [] } = roles;
+  const { canaries = [], offline = [], queued = [], returning = [], waiting = [], wave = [] } = roles;
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
   const waveStep = limited.length === 0 ? "open" : limited.every((cohort) => cohort.wave === 1) ? "first" : "later";
   return defined({
@@ -115,6 +119,7 @@ function predictStart(
     canaries: canaries.sort(),
     wave: wave.length,
     returning: returning.length,
+    offline: offline.length,
     queued: queued.length,
     waiting: waiting.length,
     step: record.openedAt === undefined ? "canaries" : waveStep,
@@ -124,8 +129,8 @@ function predictStart(
   });
 }
 
-function startingCount({ canaries, queued, returning, wave }: RolloutStart): number {
-  return canaries.length + wave + returning + queued;
+function startingCount({ canaries, offline, queued, returning, wave }: RolloutStart): number {
+  return canaries.length + wave + returning + offline + queued;
 }
 
 /** Why no device would start until somebody acts. Completes "nothing will start: ". */
@@ -146,10 +151,11 @@ export function startLines(starts: readonly RolloutStart[], paint: Paint, subjec
 }
 
 function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
-  const { canaries, hasCanaries, hold, queued, returning, step, waiting, wave } = start;
+  const { canaries, hasCanaries, hold, offline, queued, returning, step, waiting, wave } = start;
   const stopped = whyStopped(start);
   if (stopped !== undefined) return yield paint(`NOTHING WOULD START: ${stopped}`, "bad");
   if (returning > 0) yield paint(`at once: ${counted(returning, "device")} that ran it well before`, "good");
+  if (offline > 0) yield paint(`offline, so only when they return: ${counted(offline, "device")}`, "busy");
   if (canaries.length > 0) {
     yield paint(`canaries first: ${counted(canaries.length, "device")} (${someNames(canaries)})`, "good");
   }

@@ -119,6 +119,7 @@ export class Deployments {
     // The brake would judge by the few devices that a starting operator has looked at.
     if (this.#resuming.has(name)) return null;
     const retryMs = await this.#staging.step(deployment);
+    this.#history.onDeaths(name, this.#staging.rollouts.deaths(deployment.resource));
     this.#history.onVerdict(name, this.#staging.verdict(deployment));
     return soonest(retryMs, await this.#writeStatus(name));
   }

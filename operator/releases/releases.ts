@@ -139,6 +139,7 @@ export class Releases {
       rollout: rolloutSummary(rollout),
       isPlacing,
     });
+    this.#history.onDeaths(name, this.rollouts.deaths(release));
     if (!isPlacing) {
       this.#history.onVerdict(
         name,

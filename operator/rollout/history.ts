@@ -16,7 +16,13 @@ import {
 } from "../../contracts/history.ts";
 import type { StagedKind, StagedResource } from "../../fleet/resource_store.ts";
 import { changeRecords, storedChange } from "../../fleet/rollout/changes.ts";
-import { isNews, nextRollouts, type RolloutSnapshot, type Versioned } from "../../fleet/rollout/history.ts";
+import {
+  type Deaths,
+  isNews,
+  nextRollouts,
+  type RolloutSnapshot,
+  type Versioned,
+} from "../../fleet/rollout/history.ts";
 import type { Verdict } from "../../fleet/rollout/verdict.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
@@ -108,6 +114,7 @@ export class RolloutHistory {
   readonly #recordChange: Recorder;
   /** The last verdict on the present spec of each resource. */
   readonly #verdicts = new Map<string, Verdict>();
+  readonly #deaths = new Map<string, Deaths>();
   /** Resources whose counts have changed since their last snapshot. */
   readonly #stale = new Set<string>();
   /** By name, then by UID and generation, oldest first. */
@@ -139,11 +146,21 @@ export class RolloutHistory {
     this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
   }
 
+  onDeaths(name: string, deaths: Deaths | undefined): void {
+    const known = this.#deaths.get(name);
+    const next = { died: deaths?.died ?? known?.died, acceptedAt: deaths?.acceptedAt ?? known?.acceptedAt };
+    if (next.acceptedAt === known?.acceptedAt && sameJson(next.died, known?.died)) return;
+    this.#deaths.set(name, next);
+    this.#stale.add(name);
+    this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
+  }
+
   /** Call it before the cache changes: any change of a spec may take devices away from any resource. */
   beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
     if (after !== null && isSameSpec(before, after)) return;
     this.#takeSnapshots();
     this.#verdicts.delete(name);
+    this.#deaths.delete(name);
     this.#queue.add(name);
     // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
@@ -159,7 +176,11 @@ export class RolloutHistory {
       const snapshots = this.#unwritten.get(name) ?? new Map<string, RolloutSnapshot>();
       const known = snapshots.get(`${uid} ${generation}`);
       const furthest = known === undefined || isNews(snapshot, known) ? snapshot : known;
-      snapshots.set(`${uid} ${generation}`, { ...furthest, verdict: this.#verdicts.get(name) ?? known?.verdict });
+      snapshots.set(`${uid} ${generation}`, {
+        ...furthest,
+        verdict: this.#verdicts.get(name) ?? known?.verdict,
+        deaths: this.#deaths.get(name) ?? known?.deaths,
+      });
       this.#unwritten.set(name, snapshots);
     }
     for (const name of this.#stale) this.#queue.add(name);

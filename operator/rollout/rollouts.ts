@@ -28,6 +28,7 @@ import {
   withoutSoaks,
 } from "../../fleet/rollout/rollout.ts";
 import type { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
+import { type Deaths, deathsOf } from "../../fleet/rollout/history.ts";
 import { isDyingHold } from "../../fleet/rollout/survival.ts";
 import { dependsOnTime } from "../../fleet/rollout/waves.ts";
 import { sameJson } from "../../fleet/same_json.ts";
@@ -124,6 +125,12 @@ export class Rollouts<R extends Resource> {
   of(resource: R): RolloutRecord | undefined {
     const record = this.#stored.get(resource.metadata.name)?.record;
     return record !== undefined && isRolloutOf(this.#kind.change(resource), record) ? record : undefined;
+  }
+
+  /** Undefined until the record reflects this spec. */
+  deaths(resource: R): Deaths | undefined {
+    const record = this.hasProcessed(resource) ? this.of(resource) : undefined;
+    return record && deathsOf(record, this.#kind.index.survival.peers(resource.metadata.name));
   }
 
   /** Whether the record reflects this spec, including an acknowledged hold. */

@@ -23,6 +23,7 @@ const ADDED_EXPORTS: readonly string[] = [
   "deploymentRolloutRecord",
   "Cohort",
   "WaveStatus",
+  "HISTORY_DEAD_MAX",
 ];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {

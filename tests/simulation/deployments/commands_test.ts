@@ -1,6 +1,7 @@
 /** fleetctl against whole operators: what a preview says is what the devices then do. */
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import type { StatusReport } from "../../../fleet/status/report.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { ARTIFACT, digest } from "../../../testing/samples/operator_samples.ts";
@@ -128,8 +129,75 @@ fleetTest("release undo goes back past a dead canary, and a second one does not 
   await world.until("AllCurrent");
   canary.isOnline = false;
   await world.run(10);
-  assertStringIncludes(await fleetctl(world, "release undo agent"), "at once: 12 devices that ran it well before\n");
+  assertStringIncludes(
+    await fleetctl(world, "release undo agent"),
+    "at once: 11 devices that ran it well before\n  offline, so only when they return: 1 device\n",
+  );
   await world.run(4);
   assertEquals(new Set(others.map(({ version }) => version)), new Set(["1.1.0"]));
   assertStringIncludes(await fleetctl(world, "release undo agent"), "no good version is left");
+});
+
+/** Cuts off every device, and follows `status` through the commands until the devices return. */
+async function staysUrgent(world: SimulatedFleet, held: () => Promise<unknown>, lines: readonly string[]) {
+  for (const device of world.devices) device.isOnline = false;
+  await held();
+  for (const line of lines) {
+    const printed = await fleetctl(world, line);
+    if (line.includes("undo")) {
+      assertStringIncludes(printed, "offline, so only when they return: 3 devices");
+      assertEquals(printed.includes("at once"), false);
+    }
+    for (const seconds of [0, 1, 20]) {
+      await world.run(seconds);
+      assertEquals((await urgentCodes(world)).filter((code) => code.endsWith("Dying")).length, 1, `${line} ${seconds}`);
+    }
+  }
+  assertStringIncludes(await fleetctl(world, "status"), "has left 3 devices down");
+  for (const device of world.devices) device.isOnline = true;
+  await world.run(5);
+  assertEquals(await urgentCodes(world), []);
+}
+
+async function urgentCodes(world: SimulatedFleet): Promise<string[]> {
+  const { findings }: StatusReport = JSON.parse(await fleetctl(world, "status -o json"));
+  return findings.filter(({ urgent }) => urgent).map(({ code }) => code);
+}
+
+async function twoVersions(world: SimulatedFleet): Promise<void> {
+  await world.addMany(3);
+  await world.operator();
+  for (const change of [{}, { version: "1.2.0", artifacts: [{ ...ARTIFACT, sha256: digest("b") }] }]) {
+    await world.apply(change);
+    await world.until("AllCurrent");
+  }
+}
+
+fleetTest("status stays urgent over devices that a release silenced, after an undo and a deletion", async (world) => {
+  await twoVersions(world);
+  await staysUrgent(world, () => world.until("DevicesSilent"), ["release undo agent", "delete release agent --yes"]);
+});
+
+containerTest("status stays urgent over devices that a deployment silenced, whatever follows it", async (world) => {
+  await world.addMany(3);
+  await world.operator();
+  for (const tag of ["a", "b"]) {
+    await world.deploy(image(tag));
+    await world.untilCondition("Ready AllReady");
+  }
+  const lines = ["deployment retry web", "deployment undo web", "delete deployment web --yes"];
+  await staysUrgent(world, () => world.untilCondition("Held DevicesSilent"), lines);
+});
+
+fleetTest("deaths that a person has accepted do not turn urgent again with the next change", async (world) => {
+  await twoVersions(world);
+  for (const device of world.devices) device.isOnline = false;
+  await world.until("DevicesSilent");
+  await world.apply({ revision: 2 });
+  await world.run(3);
+  await world.proceed();
+  await world.run(3);
+  await fleetctl(world, "release undo agent");
+  await world.run(3);
+  assertEquals(await urgentCodes(world), []);
 });
