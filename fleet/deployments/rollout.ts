@@ -141,7 +141,7 @@ export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: 
 export function deploymentTarget(deployment: StagedDeployment, view: WorkloadView): Target {
   const { device, entry, heartbeatAtMs, info, isOnHold, report } = view;
   const isOnline = device.status?.liveness === "Online";
-  const { problem, stage } = stageOf(deployment.resource, view);
+  const { problem, stage } = stageOf(deployment, view);
   const slot = stage === "due" ? "wants" : stage === "underWay" ? "uses" : undefined;
   const entrant = deploymentEntrant(deployment, view);
   return {
@@ -169,8 +169,11 @@ export function deploymentTarget(deployment: StagedDeployment, view: WorkloadVie
   };
 }
 
-function stageOf(resource: FleetDeployment, view: WorkloadView): { stage: Target["stage"]; problem?: string } {
-  const { device, entry, report } = view;
+function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Target["stage"]; problem?: string } {
+  const [{ resource, workloadGeneration }, { device, entry, report }] = [deployment, view];
+  // A restore took its entry, and it has fallen silent on what may be this change. So it keeps any place that it has.
+  const mayHaveIt = runsUnknown(deployment, view) && (report?.generation ?? 0) >= workloadGeneration;
+  if (mayHaveIt && device.status?.liveness !== "Online" && !isGoodWorkload(deployment)) return { stage: "underWay" };
   if (entry?.identity !== deploymentChange(resource).identity) {
     return { stage: resource.spec.paused ? "waiting" : "due" };
   }

@@ -233,6 +233,26 @@ for (
   });
 }
 
+test("devices that a change silences just after a restore keep their places", async (world) => {
+  const { stop } = await start(world, 12);
+  const kept = [BUCKETS.resources, BUCKETS.releaseRollout];
+  const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
+  await world.deploy({ ...image("b"), soakSeconds: 100 });
+  await world.run(4);
+  await stop();
+  await world.lose(BUCKETS.desiredState);
+  for (const [index, name] of kept.entries()) {
+    for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
+  }
+  // With one slot, most of them fall silent before they get their entries back.
+  await world.deploy({ ...image("b"), soakSeconds: 100, maxInFlight: 1 });
+  for (const device of world.devices) device.isOnline = world.pastOf(device.id) === "a";
+  await world.operator();
+  await world.run(20);
+  assertEquals(world.pasts, { "a": 2, "a b": 10 });
+  await world.untilCondition("Held DevicesSilent");
+});
+
 test("a device keeps a paused change if its entry and its report are lost", async (world) => {
   await world.add("c1");
   const { stop } = await start(world, 2);
