@@ -68,13 +68,16 @@ export class Referee {
     this.#unattendedUntilMs = this.#blindUntilMs = this.#world.nowMs();
   }
 
-  /** A restore forgets what devices have taken since the backup, if they are offline or on hold. */
+  /** A restore forgets what devices have taken since the backup, if they are offline, on hold or no targets any more. */
   excuseRestore(): void {
     for (const kind of KINDS) {
       if (this.harmed(kind).some(({ isSilenced }) => isSilenced)) this.#forgotten.add(this.wishes[kind]?.content);
     }
-    for (const reached of this.#reached.values()) {
-      for (const machine of reached) if (!machine.isOnline || this.onHold.has(machine.id)) reached.delete(machine);
+    for (const [key, reached] of this.#reached) {
+      const targets = this.wishes[key.startsWith("release") ? "release" : "deployment"]?.targets;
+      for (const machine of reached) {
+        if (!machine.isOnline || this.onHold.has(machine.id) || !targets?.has(machine.id)) reached.delete(machine);
+      }
     }
   }
 
