@@ -80,7 +80,8 @@ export class HeartbeatLoop {
           await this.#send();
           log.state("heartbeat", "sending heartbeats", {}, "debug");
         } catch (error) {
-          log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
+          // An outage that cuts a heartbeat short is reported as an outage.
+          if (bus.connected) log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
         }
       }
       await pause(clock, gapMs, signal);

@@ -39,8 +39,8 @@ Deno.test("docs/reference/wire/ explains every reason of a deployment", () => {
   assertEquals(documented("deployment reasons"), [...DEPLOYMENT_REASONS]);
 });
 
-Deno.test("the advice codes explain every reason of a device's release", () => {
-  assertEquals(documented("desired reasons").sort(), DESIRED_REASONS.toSorted());
+Deno.test("the advice codes explain every reason of a device's release, and a held deployment", () => {
+  assertEquals(documented("desired reasons").sort(), [...DESIRED_REASONS, "DeploymentHeld"].sort());
 });
 
 Deno.test("docs/reference/wire/ lists every condition with its reasons", () => {

@@ -36,8 +36,11 @@ test("a device in the group is upgraded, and the statuses show it", async (world
     "stable",
   ]);
   await world.untilRelease("stable", { targets: 1, current: 1, upgrading: 0 });
-  const { status: figures, metadata } = await world.until("AgentRelease", "stable", () => true);
-  assertEquals(figures?.conditions?.find(({ type }) => type === "Ready")?.status, "True");
+  const { status: figures, metadata } = await world.until(
+    "AgentRelease",
+    "stable",
+    ({ status }) => status?.conditions?.find(({ type }) => type === "Ready")?.status === "True",
+  );
   assertEquals(figures?.observedGeneration, metadata.generation);
   assertEquals(device.executed.length, 1);
 });
