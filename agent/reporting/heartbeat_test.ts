@@ -8,7 +8,7 @@ import {
   HEARTBEAT_INTERVAL_MS,
   HEARTBEAT_JITTER_MS,
 } from "../../contracts/limits.ts";
-import { silentLogger } from "../../lib/log.ts";
+import { createLogger, silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
@@ -30,6 +30,7 @@ async function beating(
     last: () => Promise<Heartbeat | null>;
     set: (deferred: DeferredIntent | undefined, blocked: string | undefined) => void;
     infos: () => number;
+    lines: readonly string[];
   }) => Promise<void>,
   random = 0.5,
 ): Promise<void> {
@@ -40,13 +41,14 @@ async function beating(
   let deferred: DeferredIntent | undefined;
   let blocked: string | undefined;
   let infos = 0;
+  const lines: string[] = [];
   const loop = new HeartbeatLoop({
     deviceId: DEVICE_ID,
     facts: FACTS,
     bus,
     bind: () => bus.bucket(BUCKETS.deviceHeartbeat),
     clock,
-    log: silentLogger,
+    log: createLogger({ sink: (line) => lines.push(line), format: "json" }),
     intervalMs: HEARTBEAT_INTERVAL_MS,
     random: () => random,
     vitals: () => Promise.resolve({ freeBytes: { "/usr": 5 } }),
@@ -66,7 +68,7 @@ async function beating(
   };
   try {
     await clock.advance(0);
-    await test({ clock, bus, loop, last, infos: () => infos, set: (a, b) => [deferred, blocked] = [a, b] });
+    await test({ clock, bus, lines, loop, last, infos: () => infos, set: (a, b) => [deferred, blocked] = [a, b] });
   } finally {
     ending.abort();
     await running;
@@ -120,6 +122,22 @@ Deno.test("HeartbeatLoop sends nothing while NATS is down, and survives writes t
     assertEquals((await last())?.sequence, 1);
     await clock.advance(HEARTBEAT_INTERVAL_MS);
     assertEquals((await last())?.sequence, 3);
+  }));
+
+Deno.test("HeartbeatLoop warns of a failed write, unless an outage has cut it short", () =>
+  beating(async ({ bus, clock, lines, loop }) => {
+    await clock.advance(HEARTBEAT_MIN_GAP_MS);
+    // The loop has seen the connection, and its write finds it gone.
+    let looks = 0;
+    Object.defineProperty(bus, "connected", { configurable: true, get: () => looks++ === 0 });
+    bus.loseNextAnswer = "not-applied";
+    loop.wake();
+    await clock.advance(0);
+    assertEquals([looks > 1, lines], [true, []]);
+    Reflect.deleteProperty(bus, "connected");
+    bus.loseNextAnswer = "not-applied";
+    await clock.advance(2 * HEARTBEAT_INTERVAL_MS);
+    assertEquals(lines.map((line) => JSON.parse(line).message), ["cannot send a heartbeat"]);
   }));
 
 Deno.test("HeartbeatLoop waits for a missing bucket, and beats once it is created", async () => {
