@@ -45,7 +45,7 @@ export interface WorkloadView {
   readonly report: (ReportedState & { readonly revision?: number }) | undefined;
   readonly heartbeatAtMs: number | undefined;
   /** Identifies the device's present boot, which began before `receivedAtMs`. */
-  readonly info?: { readonly boot?: number; readonly receivedAtMs: number } | null | undefined;
+  readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
 }
 
 /** @param before The deployment as it was last seen, which tells more than a status that is yet to be written */

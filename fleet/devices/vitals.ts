@@ -20,6 +20,11 @@ export function processNumber({ bootId, startedAt }: { readonly bootId: string; 
   return bootNumber(bootId + startedAt) >>> 2;
 }
 
+/** Identifies a boot in a soak. */
+export function bootMark({ bootId }: { readonly bootId: string }): number {
+  return bootNumber(bootId) >>> 2;
+}
+
 /** Sorted mount points. Boot partitions are small by design, and a system upgrade checks them itself. */
 export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
   return Object.entries(freeBytes)

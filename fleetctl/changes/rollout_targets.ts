@@ -11,7 +11,7 @@ import type { RolloutRecord } from "../../contracts/rollout.ts";
 import { reportedState } from "../../fleet/deployments/deployment_counts.ts";
 import { deploymentTarget, workloadGenerationOf } from "../../fleet/deployments/rollout.ts";
 import { grantedGroups, isOnHold } from "../../fleet/devices/holds.ts";
-import { processNumber } from "../../fleet/devices/vitals.ts";
+import { bootMark, processNumber } from "../../fleet/devices/vitals.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../fleet/fleet_access.ts";
 import { isStaged, versionOf } from "../../fleet/kinds/staged.ts";
 import { type DeviceView, targetOf } from "../../fleet/releases/rollout.ts";
@@ -92,7 +92,9 @@ async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
       ? { identity: intent.value.releaseIdentity, receivedAtMs: intent.receivedAtMs }
       : undefined,
     heartbeatAtMs: beat.kind === "value" ? beat.receivedAtMs : undefined,
-    process: info.kind === "value" ? { id: processNumber(info.value), sinceMs: info.receivedAtMs } : undefined,
+    process: info.kind === "value"
+      ? { id: processNumber(info.value), boot: bootMark(info.value), sinceMs: info.receivedAtMs }
+      : undefined,
   };
 }
 
@@ -127,8 +129,9 @@ function deploymentTargets(
     if (!will.deployments.has(resource.metadata.name)) return undefined;
     const { entry, status } = entries.get(id) ?? {};
     const report = status?.kind === "value" ? reportedState(status.value, status.receivedAtMs) : undefined;
-    const { heartbeatAtMs } = vitals.get(id) ?? {};
-    return deploymentTarget(staged, { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs });
+    const { heartbeatAtMs, process } = vitals.get(id) ?? {};
+    const info = process && { boot: process.boot, receivedAtMs: process.sinceMs };
+    return deploymentTarget(staged, { device, isOnHold: isOnHold(device, nowMs), entry, report, heartbeatAtMs, info });
   };
 }
 

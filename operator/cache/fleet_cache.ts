@@ -14,7 +14,13 @@ import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
 import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
-import { heartbeatFacts, type HeartbeatReport, nextRestarts, processNumber } from "../../fleet/devices/vitals.ts";
+import {
+  bootMark,
+  heartbeatFacts,
+  type HeartbeatReport,
+  nextRestarts,
+  processNumber,
+} from "../../fleet/devices/vitals.ts";
 import type { IntentFacts } from "../../fleet/releases/attempt.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
@@ -357,7 +363,7 @@ const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
       blocked: info.blocked,
       hold: info.hold,
       process: processNumber(info),
-      boot: bootNumber(info.bootId) >>> 2,
+      boot: bootMark(info),
       receivedAtMs: entry.receivedAtMs,
     });
     return { value };
