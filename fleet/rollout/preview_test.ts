@@ -29,7 +29,7 @@ Deno.test("a preview foresees that dead devices hold a new rollout of the same c
   const names = { noun: "release", title: "version 2", uid: RUN_ID, identity: digest("a"), content: "new" };
   const targets = new Map([true, true, true, false].map((isDead, index) => [`d${index}`, target(isDead)]));
   const { gates, record } = previewRollout(
-    { ...names, attempts: [], settings: {}, summary: undefined },
+    { ...names, attemptNoun: "upgrades", attempts: [], settings: {}, summary: undefined },
     targets,
     NOW_MS,
   );

@@ -31,8 +31,10 @@ async function bringInto(fleet: Fleet, device: FleetDevice, phase: UpgradePhase)
   const attempt = fleet.attempt(device.id, "1.1.0", { ...artifact, url });
   const agent = await device.agentPid();
   assert(agent !== null);
+  // The download waits, so that the updater cannot stop the agent before this test has frozen it.
+  const finishDownload = fleet.host.hold(new URL(artifact.url).pathname, 1);
   await fleet.send(attempt);
-  await waitForPhase(device, "preparing", "stopping", "starting");
+  await waitForPhase(device, "preparing");
   if (phase === "preparing") {
     await fleet.server.kill9();
     // The previous agent has to start again, and finds no NATS.
@@ -41,6 +43,7 @@ async function bringInto(fleet: Fleet, device: FleetDevice, phase: UpgradePhase)
   }
   // A stopped process cannot drain: the updater stays in `stopping` until its bound.
   Deno.kill(agent, "SIGSTOP");
+  finishDownload();
   await waitForPhase(device, "stopping");
   await fleet.server.kill9();
   if (phase !== "stopping") await waitForPhase(device, phase);

@@ -89,6 +89,10 @@ fleetctlTest("retries only the devices that failed", async (world) => {
     assert(retry.err.includes("1 device will try again"), retry.err);
     await fleet.untilRelease("agent-1-1", { targets: 2, current: 2, failed: 0 });
     assertEquals([bad.executed.length, fine.executed.length], [2, 1]);
+    assertEquals(
+      (await world.run(["wait", "release/agent-1-1", "--for", "condition=Ready", "--timeout", "1m"])).code,
+      0,
+    );
     const table = (await world.run(["get", "releases"])).out;
     assert(/agent-1-1 +1\.1\.0 +2 +0 +Complete +2\/2 +0 +- /.test(table), table);
     const status = await world.bus.bucket(BUCKETS.upgradeStatus);
