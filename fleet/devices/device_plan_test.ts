@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { holdDocument } from "../../operator/cache/fleet_cache.ts";
+import { holdDocument } from "../../operator/cache/device_documents.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
 import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { planDevice } from "./device_plan.ts";

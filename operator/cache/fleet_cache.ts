@@ -1,27 +1,15 @@
 /**
  * The cache of devices, their documents and the releases, indexed so that the cost of an event does not depend on the
- * fleet's size. Of each document it keeps only the members that decisions need.
+ * fleet's size.
  *
  * @module
  */
 import type { AgentRelease } from "../../contracts/agent_release.ts";
-import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
-import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
-import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
-import { defined } from "../../contracts/defined.ts";
-import { deviceInfo, heartbeat } from "../../contracts/device.ts";
+import { BUCKETS } from "../../contracts/buckets.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
-import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
-import { type Beat, type BeatHistory, bootNumber, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
-import {
-  bootMark,
-  heartbeatFacts,
-  type HeartbeatReport,
-  nextRestarts,
-  processNumber,
-} from "../../fleet/devices/vitals.ts";
-import type { IntentFacts } from "../../fleet/releases/attempt.ts";
+import { type Beat, type BeatHistory, isShared, nextBeatHistory } from "../../fleet/devices/shared_id.ts";
+import { nextRestarts } from "../../fleet/devices/vitals.ts";
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { ReleaseCounts } from "../../fleet/releases/release_counts.ts";
 import { indexEntry } from "../../fleet/releases/rollout.ts";
@@ -30,40 +18,9 @@ import { isCanary } from "../../fleet/rollout/canaries.ts";
 import { RolloutIndex } from "../../fleet/rollout/rollout_index.ts";
 import { sameJson } from "../../fleet/same_json.ts";
 import { FleetCounts } from "../../fleet/status/fleet_counts.ts";
-import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { type Interner, tryDecode } from "../runtime/documents.ts";
 import { Deletions } from "./deletions.ts";
-
-/** What is cached from each per-device bucket. */
-export interface DocumentOf {
-  readonly [BUCKETS.deviceInfo]: InfoReport;
-  readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
-  readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;
-  readonly [BUCKETS.upgradeStatus]: UpgradeStatusReport;
-}
-/** A bucket with one document per device. */
-export type DeviceBucket = keyof DocumentOf;
-/** In the order in which they are first listed. */
-export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
-  BUCKETS.deviceInfo,
-  BUCKETS.deviceHeartbeat,
-  BUCKETS.upgradeIntent,
-  BUCKETS.upgradeStatus,
-];
-
-/** A cached document. */
-export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
-  readonly revision: number;
-  /** When the broker received it. */
-  readonly receivedAtMs: number;
-  /** Null when it cannot be read. */
-  readonly value: DocumentOf[B] | null;
-  /** Why it cannot be read. */
-  readonly problem?: string;
-  /** Heartbeats only. */
-  readonly beat?: Beat;
-}
+import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_documents.ts";
 
 /** Everything cached about one device. Missing parts are null. */
 export interface DeviceRecord {
@@ -323,83 +280,3 @@ export function resourceChange(
 export function isSameSpec(seen: ResourceOf[ResourceKind] | null, stored: ResourceOf[ResourceKind] | null): boolean {
   return seen === null || stored === null ? seen === stored : resourceChange(seen, stored) !== "spec";
 }
-
-type Read<B extends DeviceBucket> = Pick<HeldDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
-type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
-
-/** Decodes a document for the cache. A malformed one is cached as its problem. */
-export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry, interner: Interner): HeldDocument<B> {
-  const { revision, receivedAtMs, key } = entry;
-  const read: Reader<B> = READERS[bucket];
-  const { value, problem } = tryDecode(() => read(entry, key, interner));
-  return problem === undefined
-    ? { revision, receivedAtMs, ...value }
-    : { revision, receivedAtMs, value: null, problem };
-}
-
-function decode<T extends { readonly deviceId: string }>(
-  bucket: BucketName,
-  decoder: Decoder<T>,
-  entry: BusEntry,
-  deviceId: string,
-): T {
-  const document = decodeBytes(decoder, entry.value, documentMaxBytes(bucket));
-  if (document.deviceId !== deviceId) throw decodeError("deviceId", "is not the device of the key");
-  return document;
-}
-
-const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
-  [BUCKETS.deviceInfo]: (entry, id, interner) => {
-    const info = decode(BUCKETS.deviceInfo, deviceInfo, entry, id);
-    const value = defined({
-      agentVersion: interner.text(info.agentVersion),
-      arch: info.arch,
-      form: info.form,
-      os: interner.json(info.os),
-      updater: info.updater && interner.json(info.updater),
-      workloads: info.workloads && interner.json(info.workloads),
-      step: info.step,
-      binarySha256: info.binarySha256 && interner.text(info.binarySha256),
-      blocked: info.blocked,
-      hold: info.hold,
-      process: processNumber(info),
-      boot: bootMark(info),
-      receivedAtMs: entry.receivedAtMs,
-    });
-    return { value };
-  },
-  [BUCKETS.deviceHeartbeat]: (entry, id) => {
-    const beat = decode(BUCKETS.deviceHeartbeat, heartbeat, entry, id);
-    return { value: heartbeatFacts(beat), beat: { boot: bootNumber(beat.bootId), sequence: beat.sequence } };
-  },
-  [BUCKETS.upgradeIntent]: (entry, id, interner) => {
-    const attempt = decode(BUCKETS.upgradeIntent, agentUpgradeAttempt, entry, id);
-    const value = defined({
-      attemptId: attempt.attemptId,
-      targetVersion: interner.text(attempt.targetVersion),
-      artifactSha256: interner.text(attempt.artifact.sha256),
-      releaseIdentity: attempt.releaseIdentity && interner.text(attempt.releaseIdentity),
-      releaseRevision: attempt.releaseRevision,
-    });
-    return { value };
-  },
-  [BUCKETS.upgradeStatus]: (entry, id, interner) => {
-    const status = decode(BUCKETS.upgradeStatus, agentUpgradeStatus, entry, id);
-    const value = defined({
-      attemptId: status.attemptId,
-      rejectedRevision: status.rejectedRevision,
-      targetVersion: status.targetVersion && interner.text(status.targetVersion),
-      artifactSha256: status.artifactSha256 && interner.text(status.artifactSha256),
-      releaseIdentity: status.releaseIdentity && interner.text(status.releaseIdentity),
-      phase: status.phase,
-      reason: status.reason && interner.text(status.reason),
-      failureClass: status.failureClass,
-      error: status.error,
-      downloadedBytes: status.downloadedBytes,
-      startedAtMs: Date.parse(status.startedAt),
-      rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
-      receivedAtMs: entry.receivedAtMs,
-    });
-    return { value };
-  },
-};

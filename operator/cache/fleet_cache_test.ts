@@ -2,8 +2,8 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
-import { type DeviceBucket, holdDocument } from "./fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";
+import { type DeviceBucket, holdDocument } from "./device_documents.ts";
 
 const A1 = "00000000-0000-4000-8000-000000000001";
 const INTERNER = new Interner();

@@ -27,14 +27,8 @@ import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import {
-  DEVICE_BUCKETS,
-  type DeviceBucket,
-  type DeviceRecord,
-  type HeldDocument,
-  holdDocument,
-  type ResourceChange,
-} from "../cache/fleet_cache.ts";
+import { DEVICE_BUCKETS, type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
+import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceMatchesStore, deviceSpecGroups } from "../cache/group_source.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { WriteThrottle } from "../controller/status_write.ts";

@@ -4,10 +4,10 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { FakeOperatorContext } from "../../testing/fakes/fake_operator_context.ts";
 import { sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
+import type { DeviceBucket } from "../cache/device_documents.ts";
 import { DEFAULT_BOUNDS } from "../config.ts";
 import { Releases } from "../releases/releases.ts";
 import { Devices } from "./devices.ts";
-import type { DeviceBucket } from "../cache/fleet_cache.ts";
 
 /** The device and release controllers, fed by hand. */
 class World extends FakeOperatorContext {

@@ -22,7 +22,8 @@ import {
   TargetCollector,
 } from "../../fleet/tasks/targets.ts";
 import { EventLoopSlice } from "../../lib/async.ts";
-import { type DeviceRecord, holdDocument } from "../cache/fleet_cache.ts";
+import { holdDocument } from "../cache/device_documents.ts";
+import type { DeviceRecord } from "../cache/fleet_cache.ts";
 import type { GroupAnswers } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
 import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";

@@ -5,13 +5,14 @@ import { TASK_DEADLINE_MAX_S } from "../../../contracts/limits.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { FleetCache, holdDocument } from "../../../operator/cache/fleet_cache.ts";
+import { holdDocument } from "../../../operator/cache/device_documents.ts";
+import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
 import { planRun } from "../../../operator/tasks/planner.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
-import { RUN_ID, taskRun } from "../../../testing/samples/task_samples.ts";
 import { info as deviceInfo } from "../../../testing/samples/fleet_documents.ts";
+import { RUN_ID, taskRun } from "../../../testing/samples/task_samples.ts";
+import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
 
 const START_MS = Date.parse("2026-06-01T00:00:00.000Z");
 const CAPABLE = ["https", "AptFullUpgradeV1"];

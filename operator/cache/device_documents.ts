@@ -1,0 +1,126 @@
+/**
+ * The documents that each device has in the buckets, reduced to the members that decisions need.
+ *
+ * @module
+ */
+import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
+import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import { decodeBytes, decodeError, type Decoder } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { deviceInfo, heartbeat } from "../../contracts/device.ts";
+import type { InfoReport, UpgradeStatusReport } from "../../fleet/devices/device_plan.ts";
+import { type Beat, bootNumber } from "../../fleet/devices/shared_id.ts";
+import { bootMark, heartbeatFacts, type HeartbeatReport, processNumber } from "../../fleet/devices/vitals.ts";
+import type { IntentFacts } from "../../fleet/releases/attempt.ts";
+import type { BusEntry } from "../../lib/bus/port.ts";
+import { type Interner, tryDecode } from "../runtime/documents.ts";
+
+/** What is cached from each per-device bucket. */
+export interface DocumentOf {
+  readonly [BUCKETS.deviceInfo]: InfoReport;
+  readonly [BUCKETS.deviceHeartbeat]: Omit<HeartbeatReport, "receivedAtMs">;
+  readonly [BUCKETS.upgradeIntent]: NonNullable<IntentFacts["attempt"]>;
+  readonly [BUCKETS.upgradeStatus]: UpgradeStatusReport;
+}
+/** A bucket with one document per device. */
+export type DeviceBucket = keyof DocumentOf;
+/** In the order in which they are first listed. */
+export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
+  BUCKETS.deviceInfo,
+  BUCKETS.deviceHeartbeat,
+  BUCKETS.upgradeIntent,
+  BUCKETS.upgradeStatus,
+];
+
+/** A cached document. */
+export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
+  readonly revision: number;
+  /** When the broker received it. */
+  readonly receivedAtMs: number;
+  /** Null when it cannot be read. */
+  readonly value: DocumentOf[B] | null;
+  /** Why it cannot be read. */
+  readonly problem?: string;
+  /** Heartbeats only. */
+  readonly beat?: Beat;
+}
+
+type Read<B extends DeviceBucket> = Pick<HeldDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
+type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
+
+/** Decodes a document for the cache. A malformed one is cached as its problem. */
+export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry, interner: Interner): HeldDocument<B> {
+  const { revision, receivedAtMs, key } = entry;
+  const read: Reader<B> = READERS[bucket];
+  const { value, problem } = tryDecode(() => read(entry, key, interner));
+  return problem === undefined
+    ? { revision, receivedAtMs, ...value }
+    : { revision, receivedAtMs, value: null, problem };
+}
+
+function decode<T extends { readonly deviceId: string }>(
+  bucket: BucketName,
+  decoder: Decoder<T>,
+  entry: BusEntry,
+  deviceId: string,
+): T {
+  const document = decodeBytes(decoder, entry.value, documentMaxBytes(bucket));
+  if (document.deviceId !== deviceId) throw decodeError("deviceId", "is not the device of the key");
+  return document;
+}
+
+const READERS: { readonly [B in DeviceBucket]: Reader<B> } = {
+  [BUCKETS.deviceInfo]: (entry, id, interner) => {
+    const info = decode(BUCKETS.deviceInfo, deviceInfo, entry, id);
+    const value = defined({
+      agentVersion: interner.text(info.agentVersion),
+      arch: info.arch,
+      form: info.form,
+      os: interner.json(info.os),
+      updater: info.updater && interner.json(info.updater),
+      workloads: info.workloads && interner.json(info.workloads),
+      step: info.step,
+      binarySha256: info.binarySha256 && interner.text(info.binarySha256),
+      blocked: info.blocked,
+      hold: info.hold,
+      process: processNumber(info),
+      boot: bootMark(info),
+      receivedAtMs: entry.receivedAtMs,
+    });
+    return { value };
+  },
+  [BUCKETS.deviceHeartbeat]: (entry, id) => {
+    const beat = decode(BUCKETS.deviceHeartbeat, heartbeat, entry, id);
+    return { value: heartbeatFacts(beat), beat: { boot: bootNumber(beat.bootId), sequence: beat.sequence } };
+  },
+  [BUCKETS.upgradeIntent]: (entry, id, interner) => {
+    const attempt = decode(BUCKETS.upgradeIntent, agentUpgradeAttempt, entry, id);
+    const value = defined({
+      attemptId: attempt.attemptId,
+      targetVersion: interner.text(attempt.targetVersion),
+      artifactSha256: interner.text(attempt.artifact.sha256),
+      releaseIdentity: attempt.releaseIdentity && interner.text(attempt.releaseIdentity),
+      releaseRevision: attempt.releaseRevision,
+    });
+    return { value };
+  },
+  [BUCKETS.upgradeStatus]: (entry, id, interner) => {
+    const status = decode(BUCKETS.upgradeStatus, agentUpgradeStatus, entry, id);
+    const value = defined({
+      attemptId: status.attemptId,
+      rejectedRevision: status.rejectedRevision,
+      targetVersion: status.targetVersion && interner.text(status.targetVersion),
+      artifactSha256: status.artifactSha256 && interner.text(status.artifactSha256),
+      releaseIdentity: status.releaseIdentity && interner.text(status.releaseIdentity),
+      phase: status.phase,
+      reason: status.reason && interner.text(status.reason),
+      failureClass: status.failureClass,
+      error: status.error,
+      downloadedBytes: status.downloadedBytes,
+      startedAtMs: Date.parse(status.startedAt),
+      rolledBack: status.transitions.some(({ phase }) => phase === "rolling-back"),
+      receivedAtMs: entry.receivedAtMs,
+    });
+    return { value };
+  },
+};
