@@ -173,8 +173,7 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView): { stage: Tar
   const [{ resource, workloadGeneration }, { device, entry, report }] = [deployment, view];
   // A restore took its entry, and it has fallen silent on what may be this change. So it keeps any place that it has.
   const mayHaveIt = runsUnknown(deployment, view) && (report?.generation ?? 0) >= workloadGeneration;
-  // A preview's device that no operator has judged yet has no such time, and is not silent.
-  const isSilent = device.status !== undefined && Number.isFinite(silentSinceMs(device.status));
+  const isSilent = device.status !== undefined && silentSinceMs(device.status) !== undefined;
   if (mayHaveIt && isSilent && !isGoodWorkload(deployment)) return { stage: "underWay" };
   if (entry?.identity !== deploymentChange(resource).identity) {
     return { stage: resource.spec.paused ? "waiting" : "due" };

@@ -24,9 +24,12 @@ export interface Life {
   readonly restartingSinceMs: number | undefined;
 }
 
-/** The operator's liveness counts no silence during its own outages, or while NATS restarts. */
+/**
+ * The operator's liveness counts no silence during its own outages, or while NATS restarts. In a preview, a device that
+ * no operator has judged yet has no `livenessSince`, and is not silent.
+ */
 export function silentSinceMs({ liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">) {
-  return liveness === "Online" ? undefined : Date.parse(livenessSince);
+  return liveness === "Online" || livenessSince === "" ? undefined : Date.parse(livenessSince);
 }
 
 /** The ways to die, as the reasons of the holds that they cause. */
