@@ -31,7 +31,7 @@ export function previewRollout(
   const due = where(({ stage }) => stage === "due");
   const isInferred = stored === undefined && typeof change.summary === "object" &&
     change.summary.identity === change.identity;
-  const taken = where(() => isInferred);
+  const taken = isInferred ? targets : new Map<string, Target>();
   const survival = new SurvivalIndex();
   for (const [id, { life }] of targets) if (life !== undefined) survival.set(change.uid, id, life, true);
   const current = currentRollout(change, stored, nowMs);

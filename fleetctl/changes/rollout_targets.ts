@@ -98,7 +98,13 @@ async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
   };
 }
 
-const UNREPORTED: DeviceStatus = { liveness: "Unknown", livenessSince: "", quarantined: false, failedIdentities: [] };
+/** Stands in for the status of a device that no operator has judged yet. */
+export const UNREPORTED: DeviceStatus = {
+  liveness: "Unknown",
+  livenessSince: "",
+  quarantined: false,
+  failedIdentities: [],
+};
 
 /** Undefined for a device that would be no target. A pause is ignored, so that those it keeps waiting are `due`. */
 type Predict = (change: DeviceChange) => Target | undefined;

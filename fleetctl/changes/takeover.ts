@@ -16,6 +16,7 @@ import { continuedRollout } from "../../fleet/kinds/staged.ts";
 import { obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
+import { UNREPORTED } from "./rollout_targets.ts";
 
 export interface Takeover {
   /** What operators have been working towards. Whatever follows from it anyway is not an effect. */
@@ -77,8 +78,7 @@ function newDevice(name: string): Device {
 /** A status from a file or a backup is as old as that, but it alone remembers which releases have failed. */
 function asReported(device: Device, report: DeviceReport | undefined): Device {
   if (report === undefined) return device;
-  const { upgrade, ...status } = device.status ??
-    { liveness: "Unknown", livenessSince: "", quarantined: false, failedIdentities: [] };
+  const { upgrade, ...status } = device.status ?? UNREPORTED;
   // The upgrade on record may have ended long ago, or been followed by others.
   const hasFailed = upgrade?.phase === "failed";
   return { ...device, status: { ...status, ...(hasFailed && { upgrade }), ...report.status } };

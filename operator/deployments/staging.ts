@@ -67,7 +67,10 @@ export class Staging {
       change: deploymentChange,
       read: (name) => store.get("FleetDeployment", name),
       hasTargets: ({ metadata: { name } }) => cache.hasTurns(name),
-      isReturn: ({ metadata: { name } }) => this.#about(name, isGoodWorkload) ?? false,
+      isReturn: ({ metadata: { name } }) => {
+        const known = cache.named(name);
+        return known !== undefined && isGoodWorkload(this.staged(known));
+      },
       reach,
       target: (name, id) => this.#target(name, id),
       readTarget: (name, id) => this.#readTarget(name, id),
@@ -157,11 +160,6 @@ export class Staging {
     // The resource may be too new for our cache.
     if (this.#good.isStored(name) && await this.#context.store.get("FleetDeployment", name) !== null) return;
     await this.#good.remove(name);
-  }
-
-  #about<T>(name: string, ask: (deployment: StagedDeployment) => T): T | undefined {
-    const known = this.#cache.named(name);
-    return known && ask(this.staged(known));
   }
 
   #view({ uid }: KnownDeployment, device: Device): WorkloadView {
