@@ -33,7 +33,7 @@ function planner(revision: number) {
   return (
     info: Pick<InfoReport, "agentVersion" | "step">,
     upgrade: UpgradeStatusReport,
-    now: { readonly revision?: number; readonly afterMs?: number } = {},
+    now: { readonly revision?: number; readonly afterMs?: number; readonly version?: string } = {},
   ): DevicePlan => {
     const metadata = { ...FIRST.metadata, name: "d1" };
     const plan = planDevice(
@@ -56,7 +56,10 @@ function planner(revision: number) {
         idIsShared: false,
         groups: ["edge"],
       },
-      { releases: [release({ name: "agent", revision: now.revision ?? revision })], unreadable: new Set() },
+      {
+        releases: [release({ name: "agent", revision: now.revision ?? revision, version: now.version ?? "1.1.0" })],
+        unreadable: new Set(),
+      },
       BOUNDS,
     );
     status = plan.status;
@@ -96,4 +99,11 @@ Deno.test("planDevice() upgrades a reflashed device once its agent is READY, or 
     assertEquals([attempt, recheckAtMs], [null, START_MS + DEVICE_INFO_SETTLE_MS]);
     assertEquals(plan({ agentVersion: "1.0.0", step }, COMPLETE, { afterMs }).attempt?.targetVersion, "1.1.0");
   }
+});
+
+Deno.test("planDevice() sends an undo at once to an agent that keeps restarting before it reports READY", () => {
+  const plan = planner(1);
+  plan({ agentVersion: "1.1.0", step: "ready" }, COMPLETE);
+  const { attempt } = plan({ agentVersion: "1.1.0", step: "device-info" }, COMPLETE, { version: "1.0.0" });
+  assertEquals(attempt?.targetVersion, "1.0.0");
 });

@@ -134,7 +134,7 @@ export function withEarlierFailures(
 interface RepairFacts {
   readonly nowMs: number;
   readonly device: { readonly status?: DeviceStatus | undefined };
-  readonly info: Pick<DeviceInfo, "arch" | "form" | "step"> & { readonly receivedAtMs: number } | null;
+  readonly info: Pick<DeviceInfo, "agentVersion" | "arch" | "form" | "step"> & { readonly receivedAtMs: number } | null;
   readonly upgrade: FailureReport & Pick<AgentUpgradeStatus, "attemptId" | "failureClass"> | null;
 }
 
@@ -142,8 +142,10 @@ interface RepairFacts {
  * Until when a device that was up to date gets no attempt; null if it may get one. A starting agent reports its version
  * before its transaction, so for a moment a repaired device looks like a reflashed one.
  */
-export function repairReportDueMs({ device, info, nowMs }: RepairFacts): number | null {
+export function repairReportDueMs({ device, info, nowMs, upgrade }: RepairFacts): number | null {
   if (device.status?.desiredReason !== "UpToDate" || info === null || info.step === "ready") return null;
+  // Nobody has replaced the agent that the last upgrade brought. If it keeps crashing, each start would renew the wait.
+  if (upgrade?.phase === "complete" && upgrade.targetVersion === info.agentVersion) return null;
   const dueMs = info.receivedAtMs + DEVICE_INFO_SETTLE_MS;
   return nowMs < dueMs ? dueMs : null;
 }
