@@ -54,6 +54,14 @@ export const BUCKETS = {
   deviceGroups: "device-groups",
   /** Resources of the embedded store. */
   resources: "fleet-resources",
+  /** Secrets and registry logins as administrators set them; no device may read or write them. */
+  secrets: "fleet-secrets",
+  /** The secrets that each device's deployments need. */
+  deviceSecrets: "device-secrets",
+  /** Join tokens, and the keys and revocations of devices; no device may read or write them. */
+  logins: "device-logins",
+  /** What administrators tell all devices, such as new server addresses. */
+  settings: "device-settings",
 } as const;
 /** A bucket's name. */
 export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
@@ -72,7 +80,21 @@ export interface BucketSpec {
   readonly baseBytes: number;
   /** Age at which a value expires, in s; absent for never. */
   readonly maxAgeS?: number;
+  /** Whether the fleet runs without it. A server that an earlier release configured lets nobody use such a bucket. */
+  readonly optional?: boolean;
+  /** Whether read-only logins are kept out. */
+  readonly confidential?: boolean;
 }
+
+/** A stored secret with its name and version. */
+const SECRET_DOCUMENT_MAX_BYTES = 96 * 1_024;
+/** A device's secrets on average: a few passwords, or a key with its certificate. */
+const SECRETS_DEVICE_BYTES = 8 * 1_024;
+/** A join token's or a device's record, with the most groups and labels. */
+const LOGIN_RECORD_MAX_BYTES = 48 * 1_024;
+const LOGINS_DEVICE_BYTES = 2 * 1_024;
+/** Room for a few CA certificates. */
+const SETTINGS_MAX_BYTES = 32 * 1_024;
 
 function spec(
   name: BucketName,
@@ -91,6 +113,10 @@ function spec(
 
 function aged(bucket: BucketSpec, maxAgeS: number): BucketSpec {
   return { ...bucket, maxAgeS };
+}
+
+function confidential(bucket: BucketSpec): BucketSpec {
+  return { ...bucket, optional: true, confidential: true };
 }
 
 /** All buckets. */
@@ -116,6 +142,10 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   // Always created, so that it can be filled before an operator is configured to use it.
   spec(BUCKETS.deviceGroups, "file", DEVICE_GROUPS_MAX_BYTES, DEVICE_GROUPS_AVERAGE_BYTES),
   spec(BUCKETS.resources, "file", RESOURCE_MAX_BYTES, RESOURCE_AVERAGE_BYTES),
+  confidential(spec(BUCKETS.secrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
+  confidential(spec(BUCKETS.deviceSecrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
+  confidential(spec(BUCKETS.logins, "file", LOGIN_RECORD_MAX_BYTES, LOGINS_DEVICE_BYTES)),
+  { ...spec(BUCKETS.settings, "file", SETTINGS_MAX_BYTES, 0), optional: true },
 ];
 
 /**
@@ -137,6 +167,9 @@ export function documentMaxBytes(name: BucketName): number {
   const bucket = BUCKET_SPECS.find((candidate) => candidate.name === name);
   return (bucket?.maxValueBytes ?? 0) - BUCKET_HEADERS_MAX_BYTES;
 }
+
+/** Key of the fleet's server addresses in `device-settings`. */
+export const SERVER_MOVE_KEY = "servers";
 
 /**
  * Key in the buckets that hold one document per device: info, heartbeat, intent, status and groups.

@@ -14,6 +14,7 @@ import {
   deploymentStatusFilter,
   desiredStateFilter,
   deviceKey,
+  SERVER_MOVE_KEY,
   systemUpgradeFilter,
 } from "./buckets.ts";
 import { deviceId as deviceIdFormat } from "./formats.ts";
@@ -129,6 +130,8 @@ function bucketGrants(device: string): BucketGrant[] {
     { bucket: BUCKETS.upgradeStatus, keys: own, watch: false, write: true },
     { bucket: BUCKETS.systemUpgradeIntent, keys: systemUpgradeFilter(device), watch: true, write: false },
     { bucket: BUCKETS.systemUpgradeStatus, keys: systemUpgradeFilter(device), watch: false, write: true },
+    { bucket: BUCKETS.deviceSecrets, keys: `${own}.>`, watch: false, write: false },
+    { bucket: BUCKETS.settings, keys: SERVER_MOVE_KEY, watch: false, write: false },
   ];
 }
 

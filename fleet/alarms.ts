@@ -15,6 +15,7 @@ export const ALARM_REPEAT_MS = 5_000;
 export const ALARM_VALID_MS = 4 * ALARM_REPEAT_MS;
 /** How many names an alarm lists. */
 export const ALARM_NAMES_MAX = 3;
+const BUCKETS_MAX = 32;
 
 const missing = object({ count: integer(0), names: list(shortText, ALARM_NAMES_MAX) });
 /** Resources that the store should have, and the first of their names. */
@@ -26,6 +27,7 @@ const SHAPES = {
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
+  buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
   certificate: object({ server: shortText, expiresAt: instant }),
   replicas: object({
     servers: list(

@@ -11,7 +11,7 @@ import { openStore } from "../fleet/access/open_store.ts";
 import type { ResourceStore } from "../fleet/resource_store.ts";
 import type { ClusterAccess } from "../fleet/stores/kubernetes/kubeconfig.ts";
 import { pause } from "../lib/async.ts";
-import type { Bus, BusAdmin, ServerFacts } from "../lib/bus/port.ts";
+import type { Bus, BusAdmin } from "../lib/bus/port.ts";
 import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
@@ -123,7 +123,7 @@ async function startDuties(
   const role = await untilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
   const outdated = untilOutdated(role, signal);
   if (role.standby === undefined) {
-    return [outdated, ...checkServers(alarms, bus.servers, monitor, signal), serve(bus, admin, process, signal)];
+    return [outdated, ...checkServers(alarms, bus, monitor, signal), serve(bus, admin, process, signal)];
   }
   monitor.bus = bus;
   log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
@@ -139,8 +139,10 @@ async function untilOutdated(role: Role, signal: AbortSignal): Promise<void> {
   }
 }
 
-function* checkServers(alarms: AlarmContext, servers: ServerFacts | undefined, monitor: Monitor, signal: AbortSignal) {
+function* checkServers(alarms: AlarmContext, admin: BusAdmin, monitor: Monitor, signal: AbortSignal) {
   const { bus, clock } = alarms;
+  const { servers, unavailable } = admin;
+  yield keepAlarm(alarms, "buckets", () => unavailable?.size ? { unavailable: [...unavailable] } : undefined, signal);
   yield keepAlarm(alarms, "disk", diskCheck(bus, clock), signal);
   if (servers === undefined) return;
   yield keepAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);

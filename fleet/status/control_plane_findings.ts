@@ -20,7 +20,7 @@ const NOTHING_STARTS = "Devices keep running, but nothing new starts and this re
 
 /** Adds the control plane's findings to the others, and drops those that are only their symptoms. */
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {
-  const servers = [...certificate(plane, nowMs), ...replicas(plane)];
+  const servers = [...certificate(plane, nowMs), ...replicas(plane), ...unavailableBuckets(plane)];
   // The resources of a store that is not in use say nothing about the fleet.
   if (plane.wrongStore !== undefined) return [wrongStore(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
@@ -130,6 +130,23 @@ function* fullDisk({ disk }: ControlPlane): Iterable<Finding> {
     since: disk.since,
     next: "Devices keep running, but changes and reports do not get through",
     command: shell`journalctl -u fleet-nats`,
+  };
+}
+
+function* unavailableBuckets({ buckets }: ControlPlane): Iterable<Finding> {
+  if (buckets === undefined) return;
+  yield {
+    code: "BucketsUnavailable",
+    urgent: false,
+    subject: "nats",
+    what: `The operator cannot create or use ${buckets.unavailable.join(", ")}`,
+    why: [
+      "The server denies access, or has no room for them",
+      "Run this release's 'install.sh --control-plane' or 'fleetctl nats init' to renew its configuration",
+    ],
+    since: undefined,
+    next: "The fleet works, but without delivered secrets, join tokens and new server addresses",
+    command: shell`fleetctl nats check`,
   };
 }
 

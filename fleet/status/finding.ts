@@ -63,6 +63,7 @@ export const FINDING_CODES = [
   "DevicesNeverSeen",
   "DevicesUngrouped",
   "LoginInClear",
+  "BucketsUnavailable",
 ] as const;
 export type FindingCode = (typeof FINDING_CODES)[number];
 

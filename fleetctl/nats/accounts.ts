@@ -96,7 +96,9 @@ export function operatorPermissions(): SubjectPermissions {
 export function fleetAccounts({ programs, devices, viewers = [] }: FleetUsers): Record<string, ServerAccount> {
   const forDevices = deviceAccount();
   const forViewers = {
-    services: BUCKET_SPECS.flatMap(({ name }) => readSubjects(VIEWER_API_PREFIX, name)),
+    services: BUCKET_SPECS.flatMap(({ confidential, name }) =>
+      confidential ? [] : readSubjects(VIEWER_API_PREFIX, name)
+    ),
     streams: [`${READ_ONLY_DELIVERY_PREFIX}.>`],
   };
   const permissions = {

@@ -10,7 +10,7 @@ import {
   type StreamAPI,
   type StreamConfig,
 } from "@nats-io/jetstream";
-import { bucketMaxBytes, type BucketSpec } from "../../contracts/buckets.ts";
+import { bucketMaxBytes, type BucketName, type BucketSpec } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { keySubject, streamName } from "../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
@@ -38,8 +38,9 @@ export async function connectAdminBus(options: BusOptions): Promise<AdminBus> {
 
 /** Adds bucket management to a bus, on the same connection. */
 export class AdminBus extends NatsBus implements BusAdmin {
-  readonly space: BucketSpace = new NatsBucketSpace(this.core);
-  readonly servers: ServerFacts = new NatsServerFacts(this.core);
+  readonly unavailable = new Set<BucketName>();
+  readonly space: BucketSpace = new NatsBucketSpace(this.core, this.unavailable);
+  readonly servers: ServerFacts = new NatsServerFacts(this.core, this.unavailable);
 
   constructor(bus: NatsBus) {
     super(bus.core);
@@ -55,15 +56,20 @@ export class AdminBus extends NatsBus implements BusAdmin {
   async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
     const { connection, options: { bounds } } = this.core;
     const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: bounds.requestTimeoutMs });
-    const changes: { what: string; send: () => Promise<unknown> }[] = [];
+    const changes: { spec: BucketSpec; what: string; send: () => Promise<unknown> }[] = [];
     for (const spec of specs) {
       const want = bucketStreamConfig(spec, fleetSize, replicas);
       const read = () => streams.info(want.name).catch(nullIfMissing);
-      const info = await this.#call(`read the configuration of bucket ${spec.name}`, read);
+      const info = await this.#call(`read the configuration of bucket ${spec.name}`, read).catch((error) => {
+        if (!spec.optional || !isFleetError(error, "E_BUS_AUTH")) throw error;
+        this.unavailable.add(spec.name);
+      });
+      if (info === undefined) continue;
       if (info === null) {
-        changes.push({ what: `create bucket ${spec.name}`, send: () => streams.add(want) });
+        changes.push({ spec, what: `create bucket ${spec.name}`, send: () => streams.add(want) });
         continue;
       }
+      this.unavailable.delete(spec.name);
       const have = info.config;
       // The server would drop the oldest values to fit a smaller size. The margin is for writes that are under way.
       const maxBytes = bucketMaxBytes(spec, fleetSize);
@@ -78,16 +84,20 @@ export class AdminBus extends NatsBus implements BusAdmin {
       }
       const what = `update bucket ${spec.name} (${changed.join(", ")})`;
       if (changed.length === 0) continue;
-      const update = { what, send: () => this.#update(streams, want) };
+      const update = { spec, what, send: () => this.#update(streams, want) };
       // A bucket that shrinks goes first: a new one may need its space.
       if (maxBytes < have.max_bytes) changes.unshift(update);
       else changes.push(update);
     }
-    try {
-      for (const { what, send } of changes) await this.#call(what, send);
-    } catch (error) {
-      if (!(error instanceof ServerStorageError) || error.isDiskFull) throw error;
-      throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize)}`);
+    for (const { spec, what, send } of changes) {
+      try {
+        await this.#call(what, send);
+        this.unavailable.delete(spec.name);
+      } catch (error) {
+        if (!(error instanceof ServerStorageError) || error.isDiskFull) throw error;
+        if (!spec.optional) throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize)}`);
+        this.unavailable.add(spec.name);
+      }
     }
   }
 

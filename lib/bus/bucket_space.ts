@@ -3,20 +3,30 @@
  *
  * @module
  */
-import type { BucketName } from "../../contracts/buckets.ts";
-import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts";
+import { BUCKET_SPECS, type BucketName } from "../../contracts/buckets.ts";
+import { API_PREFIX, keySubject, READ_ONLY_DELIVERY_PREFIX, streamName } from "../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "./bus_core.ts";
-import { API_ERROR, apiError } from "./bus_error.ts";
+import { API_ERROR, apiError, busError } from "./bus_error.ts";
 import type { BucketSpace, BucketUsage, EntryVersion } from "./port.ts";
+
+const OPTIONAL_BUCKETS = new Set(BUCKET_SPECS.filter(({ optional }) => optional).map(({ name }) => name));
 
 export class NatsBucketSpace implements BucketSpace {
   readonly #core: BusCore;
+  readonly #unavailable: ReadonlySet<BucketName>;
 
-  constructor(core: BusCore) {
+  /** @param unavailable Buckets not to ask about: the server logs every refusal */
+  constructor(core: BusCore, unavailable: ReadonlySet<BucketName> = new Set()) {
     this.#core = core;
+    // A read-only login gets no answer at all to a request that it may not make.
+    const isReadOnly = core.options.deliveryPrefix === READ_ONLY_DELIVERY_PREFIX;
+    this.#unavailable = isReadOnly ? OPTIONAL_BUCKETS : unavailable;
   }
 
   async usage(bucket: BucketName): Promise<BucketUsage> {
+    if (this.#unavailable.has(bucket)) {
+      throw busError("E_BUS_NO_BUCKET", `Cannot measure bucket ${bucket}: it is not in use`);
+    }
     const info = await this.#core.apiCall(apiSubject("INFO", bucket), null, `measure bucket ${bucket}`);
     const { config, state } = info as { config: { max_bytes: number }; state: { bytes: number } };
     return { usedBytes: state.bytes, maxBytes: config.max_bytes > 0 ? config.max_bytes : Infinity };

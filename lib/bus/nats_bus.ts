@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type BucketName, BUCKETS, deviceKey, generationKey } from "../../contracts/buckets.ts";
+import { type BucketName, BUCKETS, deviceKey, generationKey, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/errors.ts";
 import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
@@ -17,6 +17,7 @@ const MANY_KEYS: ReadonlySet<BucketName> = new Set([
   BUCKETS.deploymentStatus,
   BUCKETS.systemUpgradeIntent,
   BUCKETS.systemUpgradeStatus,
+  BUCKETS.deviceSecrets,
 ]);
 
 /** Reading any key shows whether the bucket exists. This one is never written. */
@@ -44,6 +45,7 @@ export class NatsBus implements Bus {
   #bindKey(name: BucketName): string {
     const { deviceId } = this.core.options;
     if (deviceId === undefined) return ABSENT_KEY;
+    if (name === BUCKETS.settings) return SERVER_MOVE_KEY;
     return MANY_KEYS.has(name) ? generationKey(deviceId) : deviceKey(deviceId);
   }
 

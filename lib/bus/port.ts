@@ -155,6 +155,8 @@ export interface BusAdmin {
   readonly space: BucketSpace;
   /** Absent if no real server is behind the bus. */
   readonly servers?: ServerFacts;
+  /** The optional buckets that `ensureBuckets` last found forbidden, or had no room for. */
+  readonly unavailable?: ReadonlySet<BucketName>;
   /** `none` also for a login that may not ask, as those of earlier releases may not. */
   restoreHold(): Promise<RestoreHold>;
   /**

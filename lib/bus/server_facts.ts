@@ -25,13 +25,16 @@ interface ClusterInfo {
 
 export class NatsServerFacts implements ServerFacts {
   readonly #core: BusCore;
+  readonly #unavailable: ReadonlySet<BucketName>;
 
-  constructor(core: BusCore) {
+  /** @param unavailable Buckets not to ask about: the server logs every refusal */
+  constructor(core: BusCore, unavailable: ReadonlySet<BucketName> = new Set()) {
     this.#core = core;
+    this.#unavailable = unavailable;
   }
 
   async replicas(bucket: BucketName): Promise<Replica[]> {
-    if (!this.#core.clustered) return [];
+    if (!this.#core.clustered || this.#unavailable.has(bucket)) return [];
     const subject = `${API_PREFIX}.STREAM.INFO.${streamName(bucket)}`;
     const { cluster } = await this.#core.apiCall(subject, null, `look up the replicas of bucket ${bucket}`);
     const { leader, replicas = [] } = (cluster ?? {}) as ClusterInfo;

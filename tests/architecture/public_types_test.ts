@@ -24,6 +24,7 @@ const ADDED_EXPORTS: readonly string[] = [
   "Cohort",
   "WaveStatus",
   "HISTORY_DEAD_MAX",
+  "SERVER_MOVE_KEY",
 ];
 
 Deno.test("mod.ts exports only what a release exported or ADDED_EXPORTS lists", async () => {

@@ -1,5 +1,5 @@
 /** Every document that an earlier release has stored is read by today's programs, and nothing of it is lost. */
-import { assertEquals, assertObjectMatch } from "@std/assert";
+import { assert, assertEquals, assertObjectMatch } from "@std/assert";
 import { readLastDrain } from "../../agent/lifecycle/drain.ts";
 import { agentUpgradeAttempt, agentUpgradeStatus } from "../../contracts/agent_upgrade.ts";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
@@ -41,7 +41,7 @@ const HISTORY_DECODERS: Readonly<Record<string, Decoder<Record<string, unknown>>
 
 /** Who reads the documents of a bucket; resources have a reader of their own. */
 const DECODERS: Readonly<
-  Record<Exclude<BucketName, "fleet-resources">, (key: string) => Decoder<Record<string, unknown>>>
+  Partial<Record<BucketName, (key: string) => Decoder<Record<string, unknown>>>>
 > = {
   "desired-state": (key) => key.endsWith(`.${GENERATION_TOKEN}`) ? desiredGeneration : stagedEntry,
   "deployment-status": () => deploymentStatus,
@@ -58,7 +58,11 @@ const DECODERS: Readonly<
 };
 
 function decoded({ bucket, bytes, key }: StoredEntry): Record<string, unknown> {
-  if (bucket !== BUCKETS.resources) return decodeBytes(DECODERS[bucket](key), bytes, documentMaxBytes(bucket));
+  if (bucket !== BUCKETS.resources) {
+    const decoder = DECODERS[bucket]?.(key);
+    assert(decoder, `no decoder is listed for ${bucket}`);
+    return decodeBytes(decoder, bytes, documentMaxBytes(bucket));
+  }
   if (key === OPERATOR_INFO_KEY) return decodeBytes(operatorInfo, bytes, documentMaxBytes(bucket));
   const kind = RESOURCE_KINDS.find((candidate) => key.startsWith(`${candidate.toLowerCase()}.`));
   return kind === undefined ? {} : { schema: 1, ...decodeDocument(kind, key, bytes, 1).resource };

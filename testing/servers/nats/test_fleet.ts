@@ -61,9 +61,9 @@ export async function openTestFleet(): Promise<TestFleet> {
 }
 
 /** Everything in all buckets, as `bucket/key@revision=value`. */
-export async function allEntries(operator: TestBus): Promise<string[]> {
+export async function allEntries(operator: TestBus, buckets: BucketName[] = Object.values(BUCKETS)): Promise<string[]> {
   const lines: string[] = [];
-  for (const name of Object.values(BUCKETS) as BucketName[]) {
+  for (const name of buckets) {
     for (const [key, entry] of await snapshotMap(await operator.bucket(name), ">")) {
       lines.push(`${name}/${key}@${entry.revision}=${new TextDecoder().decode(entry.value)}`);
     }

@@ -98,6 +98,8 @@ const A_DEVICE_CAN: Partial<Record<BucketName, readonly string[]>> = {
   "agent-upgrade-status": ["read me", "write me"],
   "system-upgrade-intent": ["read me.x", "list me.x"],
   "system-upgrade-status": ["read me.x", "write me.x"],
+  "device-secrets": ["read me.x", "read me.x.y"],
+  "device-settings": ["read servers"],
 };
 
 function expand(patterns: readonly string[]): readonly string[] {
@@ -140,7 +142,7 @@ async function assertCannotListen(bus: TestBus, patterns: readonly string[]): Pr
 async function abilities({ core }: TestBus, name: BucketName): Promise<string[]> {
   const bucket = new NatsBucket(core, name);
   const able: string[] = [];
-  for (const key of ["me", "me.x", "me.x.y"]) {
+  for (const key of ["me", "me.x", "me.x.y", "servers"]) {
     const actions = {
       read: () => bucket.get(key),
       list: () => snapshotMap(bucket, key),
@@ -204,8 +206,21 @@ Deno.test("the dashboard's login", async (t) => {
     assertEquals(text(await (await viewer.bucket(BUCKETS.deviceInfo)).get("other")), "secret");
     assertEquals(await allEntries(operator), before);
   });
-  await t.step("can read, measure and watch every bucket", async () => {
-    assertEquals(await allEntries(viewer), before);
+  const confidential = BUCKET_SPECS.filter((spec) => spec.confidential).map(({ name }) => name);
+  await t.step("cannot read secrets or tokens", async () => {
+    assertEquals(confidential, ["fleet-secrets", "device-secrets", "device-logins"]);
+    const reads = [
+      "DIRECT.GET.KV_<b>.$KV.<b>.other",
+      "STREAM.MSG.GET.KV_<b>",
+      "STREAM.INFO.KV_<b>",
+      "CONSUMER.CREATE.KV_<b>.x",
+    ];
+    const subjects = confidential.flatMap((name) => reads.map((read) => `<api>.${read.split("<b>").join(name)}`));
+    await assertDenied(viewer, expand(subjects).filter((subject) => !isMapped(subject)));
+  });
+  await t.step("can read, measure and watch every other bucket", async () => {
+    const open = Object.values(BUCKETS).filter((name) => !confidential.includes(name));
+    assertEquals(await allEntries(viewer, open), await allEntries(operator, open));
     assert((await viewer.space.usage(BUCKETS.resources)).usedBytes > 0);
     const watch = new WatchTaker(await viewer.bucket(BUCKETS.desiredState), "new");
     assertEquals(await watch.next(), "current");

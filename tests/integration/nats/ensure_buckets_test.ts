@@ -84,7 +84,7 @@ Deno.test("ensureBuckets() reports a server that is too small, and replicas with
 });
 
 Deno.test("ensureBuckets() says why it cannot add a bucket to an earlier operator's, and its advice works", async () => {
-  const earlier = BUCKET_SPECS.filter(({ name }) => name !== BUCKETS.releaseRollout);
+  const earlier = BUCKET_SPECS.filter(({ name, optional }) => name !== BUCKETS.releaseRollout && !optional);
   const limit = earlier.reduce((sum, spec) => sum + (spec.storage === "file" ? bucketMaxBytes(spec, 1_000) : 0), 0);
   const server = await startNatsServer({
     config: `accounts: { A: { jetstream: { max_file: ${limit + 1_000_000} }, users: [
@@ -104,6 +104,23 @@ Deno.test("ensureBuckets() says why it cannot add a bucket to an earlier operato
   assertEquals(denied.code, "E_BUS_AUTH");
   await assertRejects(() => all.ensureBuckets(BUCKET_SPECS, 1_000, 1), FleetError, "or lower fleetSize");
   await all.ensureBuckets(BUCKET_SPECS, 880, 1);
+  assert(all.unavailable.has(BUCKETS.settings), "an optional bucket without room is left out");
+  await all.ensureBuckets(BUCKET_SPECS, 10, 1);
+  assertEquals([...all.unavailable], []);
+});
+
+Deno.test("ensureBuckets() leaves out an optional bucket that its login may not use", async () => {
+  const permissions = `{ publish: { deny: "$JS.API.STREAM.*.KV_fleet-secrets" } }`;
+  const server = await startNatsServer({
+    config: `accounts: { A: { jetstream: enabled, users: [{ user: a, password: b, permissions: ${permissions} }] } }`,
+  });
+  const bus = await openTestBus(server, { auth: { kind: "password", user: "a", password: { value: "b" } } });
+  await bus.ensureBuckets(BUCKET_SPECS, 10, 1);
+  assertEquals([...bus.unavailable], [BUCKETS.secrets]);
+  assertEquals((await assertRejects(() => bus.space.usage(BUCKETS.secrets), FleetError)).code, "E_BUS_NO_BUCKET");
+  assertEquals((await bus.space.usage(BUCKETS.logins)).usedBytes, 0);
+  await bus.close();
+  await server.stop();
 });
 
 Deno.test("ensureBuckets() reports a server without JetStream", async () => {
