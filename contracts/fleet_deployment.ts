@@ -15,6 +15,7 @@ import { containerName, type PodmanV0, podmanV0 } from "./podman_workload.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "./resource.ts";
 import { type RolloutStatus, rolloutStatus } from "./rollout.ts";
 import { described } from "./schema.ts";
+import { type DeviceValues, deviceValues, registryLogins } from "./secrets.ts";
 import { waitForOffline } from "./spec_fields.ts";
 
 /** Decodes the spec of a deployment. */
@@ -162,7 +163,12 @@ export type DesiredEntry = {
  * Decodes the entry of a `FleetDeployment`. A device reports an entry with an unknown workload or a newer schema in its
  * status, and leaves that deployment's containers alone.
  */
-export const desiredDeployment: Decoder<DesiredDeployment> = object({ ...header, podmanV0 });
+export const desiredDeployment: Decoder<DesiredDeployment> = object({
+  ...header,
+  podmanV0,
+  values: optional(deviceValues),
+  logins: optional(registryLogins),
+});
 /** The entry of a `FleetDeployment`. */
 export type DesiredDeployment = {
   readonly schema: number;
@@ -176,6 +182,10 @@ export type DesiredDeployment = {
   /** Whether a workload that keeps crashing soon after a change is taken back. Default: unless it writes to a volume. */
   readonly rollBack?: boolean;
   readonly podmanV0: PodmanV0;
+  /** This device's labels and delivered secrets. Requires schema 4. */
+  readonly values?: DeviceValues;
+  /** The versions of the logins to the workload's registries, by host. */
+  readonly logins?: Record<string, string>;
 };
 
 /**
@@ -235,6 +245,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   deploymentId: uuid,
   name: optional(resourceName),
   generation: optional(integer(1)),
+  values: optional(shortText),
   phase: oneOf(DEPLOYMENT_PHASES),
   reason: optional(reason),
   error: optional(detail),
@@ -260,6 +271,8 @@ export type DeploymentStatus = {
   readonly name?: string;
   /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
   readonly generation?: number;
+  /** The digest of that entry's `values`, if it has any. */
+  readonly values?: string;
   readonly phase: DeploymentPhase;
   /** Why, for every phase but `ready`. */
   readonly reason?: string;

@@ -63,6 +63,7 @@ export * from "../../contracts/podman_workload.ts";
 export * from "../../contracts/readiness.ts";
 export * from "../../contracts/resource.ts";
 export * from "../../contracts/rollout.ts";
+export type { DeviceValues } from "../../contracts/secrets.ts";
 export * from "../../contracts/system_upgrade.ts";
 export * from "../../contracts/task_run.ts";
 export * from "../../contracts/task_schedule.ts";

@@ -22,6 +22,7 @@ const ADDED_EXPORTS: readonly string[] = [
   "deploymentChangeRecord",
   "deploymentRolloutRecord",
   "Cohort",
+  "DeviceValues",
   "WaveStatus",
   "HISTORY_DEAD_MAX",
   "SERVER_MOVE_KEY",
