@@ -4,19 +4,11 @@
  *
  * @module
  */
-import {
-  type Decoded,
-  decodeError,
-  type Decoder,
-  list,
-  object,
-  optional,
-  refined,
-  text,
-} from "../../contracts/codec.ts";
+import { accepts, type Decoded, decodeError, type Decoder, list, object, optional, refined } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { absolutePath, shortText } from "../../contracts/formats.ts";
 import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
+import { serverUrl } from "../../contracts/server_url.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,
@@ -45,15 +37,6 @@ export const SNAPSHOT_STALL_TIMEOUT_MS = 10_000;
 export const WATCH_HEARTBEAT_MS = 30_000;
 /** Maximum number of server URLs per configuration. */
 export const NATS_SERVERS_MAX = 16;
-
-const SERVER_URL_REGEXP = /^(?:nats|tls):\/\/(?:\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+)(?::[0-9]{1,5})?\/?$/;
-
-const serverUrl: Decoder<string> = text({
-  // The message omits the value, which may contain a password.
-  what: "a NATS URL such as tls://host:4222, without a user",
-  maxChars: 512,
-  pattern: SERVER_URL_REGEXP,
-});
 
 const user = refined(shortText, (value, path) => {
   if (value === "") throw decodeError(path, `must be a user name of 1 to ${SHORT_TEXT_MAX_CHARS} characters`);
@@ -144,8 +127,16 @@ export interface BusBounds {
   readonly leaderWaitMs: number;
 }
 
+/** How a server is reached: on its own port, or by WebSocket. */
+export type Route = "nats" | "websocket";
+
+/** The route that worked last, which is tried first. Each connection sets it. */
+export interface LastRoute {
+  route: Route | undefined;
+}
+
 export interface BusOptions {
-  /** `nats://host:port` or `tls://host:port`, all in the same cluster. */
+  /** `nats://host:port`, `tls://host:port` or `wss://host:port/path`, all in the same cluster. */
   readonly servers: readonly string[];
   /** Name of the connection in the server's monitoring. */
   readonly name: string;
@@ -158,9 +149,11 @@ export interface BusOptions {
   readonly tls?: {
     /** PEM roots, trusted in addition to the system's; reread for each connection. */
     readonly caFile?: string;
-    /** Refuses a server without TLS. Default: true with a `caFile` or a `tls://` URL. */
+    /** Refuses a server without TLS. Default: true with a `caFile`, or a `tls://` or `wss://` URL. */
     readonly required?: boolean;
   };
+  /** Default: one that lasts as long as the connection. */
+  readonly lastRoute?: LastRoute;
   readonly bounds?: Partial<BusBounds>;
   /** Source of randomness in [0, 1) for pauses. Default `Math.random`. */
   readonly random?: () => number;
@@ -190,6 +183,7 @@ export interface ResolvedBusOptions {
   readonly consumerNamePrefix: string;
   readonly caFile: string | undefined;
   readonly tlsRequired: boolean;
+  readonly lastRoute: LastRoute;
   readonly bounds: BusBounds;
   /** Delays between attempts to connect, reconnect or reopen a watch. */
   readonly backoff: Required<BackoffOptions>;
@@ -207,8 +201,8 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
   }
   for (const server of servers) {
     // The message omits the URL, which may contain a password.
-    if (!SERVER_URL_REGEXP.test(server)) {
-      throw configError("Cannot use a NATS server URL: expected nats://host:port or tls://host:port without a user");
+    if (!accepts(serverUrl, server)) {
+      throw configError("Cannot use a NATS server URL: expected nats://, tls:// or wss:// and a host, without a user");
     }
   }
   const bounds = { ...DEFAULT_BOUNDS, ...options.bounds };
@@ -223,7 +217,8 @@ export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
     deliveryPrefix: deviceId === undefined ? programDeliveries : deliveryPrefix(deviceId),
     consumerNamePrefix: deviceId === undefined ? PROGRAM_CONSUMER_PREFIX : consumerNamePrefix(deviceId),
     caFile: tls.caFile,
-    tlsRequired: tls.required ?? (tls.caFile !== undefined || servers.some((server) => server.startsWith("tls:"))),
+    tlsRequired: tls.required ?? (tls.caFile !== undefined || servers.some((server) => !server.startsWith("nats:"))),
+    lastRoute: options.lastRoute ?? { route: undefined },
     bounds,
     backoff: { minMs: bounds.reconnectMinMs, maxMs: bounds.reconnectMaxMs, random: options.random ?? Math.random },
   };
