@@ -4,9 +4,20 @@
  * @module
  */
 import { isIP } from "node:net";
-import { type Decoded, decodeError, integer, list, object, optional, refined, text } from "../../contracts/codec.ts";
+import {
+  accepts,
+  type Decoded,
+  decodeError,
+  integer,
+  list,
+  object,
+  optional,
+  refined,
+  text,
+} from "../../contracts/codec.ts";
 import { absolutePath } from "../../contracts/formats.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import { isWebSocketUrl, serverUrl } from "../../contracts/server_url.ts";
 import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../../fleet/callout_settings.ts";
 import { TOKEN_SCOPES_MAX } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
@@ -61,6 +72,12 @@ const issuerItself = refined(issuerUrl, (url, path) => {
   return url;
 });
 
+const WEBSOCKET_URL = "a URL such as wss://fleet.example.com/nats";
+const websocketUrl = refined(text({ what: WEBSOCKET_URL, maxChars: 512 }), (url, path) => {
+  if (!isWebSocketUrl(url) || !accepts(serverUrl, url)) throw decodeError(path, `must be ${WEBSOCKET_URL}`);
+  return url;
+});
+
 const EARLIER_HOSTS_MAX = 100;
 
 /** Each member but `earlierHosts` is named after its option. */
@@ -70,6 +87,9 @@ const planShape = object({
   earlierHosts: optional(list(host, EARLIER_HOSTS_MAX)),
   port,
   routePort: port,
+  websocketPort: optional(port),
+  /** Where a reverse proxy offers that port. */
+  websocketUrl: optional(websocketUrl),
   listen: list(host, 3, 1),
   fleetSize: integer(1, FLEET_SIZE_MAX),
   admin: list(name, ADMINISTRATORS_MAX, 1),
@@ -96,6 +116,12 @@ export const plan = refined(planShape, (value) => {
   }
   if (value.host.length > 1 && value.port === value.routePort) {
     throw decodeError("routePort", "must differ from the client port");
+  }
+  if (value.websocketPort === value.port || (value.host.length > 1 && value.websocketPort === value.routePort)) {
+    throw decodeError("websocketPort", "must differ from the server's other ports");
+  }
+  if (value.websocketUrl !== undefined && value.websocketPort === undefined) {
+    throw decodeError("websocketPort", "is required: the reverse proxy forwards to it");
   }
   if ((value.zitadelUrl === undefined) !== (value.zitadelProject === undefined)) {
     throw decodeError(value.zitadelUrl === undefined ? "zitadelUrl" : "zitadelProject", "is required to use Zitadel");
@@ -131,4 +157,14 @@ export function address(host: string, port: number): string {
 
 export function serverUrls({ host, port }: Plan): string[] {
   return host.map((name) => `tls://${address(name, port)}`);
+}
+
+export function websocketUrls({ host, websocketPort, websocketUrl }: Plan): string[] {
+  if (websocketUrl !== undefined) return [websocketUrl];
+  return websocketPort === undefined ? [] : host.map((name) => `wss://${address(name, websocketPort)}`);
+}
+
+/** Devices get every address, because nobody knows yet what their sites allow. */
+export function deviceUrls(plan: Plan): string[] {
+  return [...serverUrls(plan), ...websocketUrls(plan)];
 }

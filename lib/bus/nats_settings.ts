@@ -4,7 +4,16 @@
  *
  * @module
  */
-import { accepts, type Decoded, decodeError, type Decoder, list, object, optional, refined } from "../../contracts/codec.ts";
+import {
+  accepts,
+  type Decoded,
+  decodeError,
+  type Decoder,
+  list,
+  object,
+  optional,
+  refined,
+} from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
 import { absolutePath, shortText } from "../../contracts/formats.ts";
 import { NATS_CONNECT_TIMEOUT_MS, SHORT_TEXT_MAX_CHARS } from "../../contracts/limits.ts";
