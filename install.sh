@@ -26,6 +26,13 @@ TEMP=.harmony-install
 # The files in $CONFIG.
 SECRETS='nats-password nats-token nats.creds zitadel-key.json oidc-key.json'
 SETTINGS="$SECRETS ca.pem artifact-ca.pem agent.json updater.json"
+# What root has granted to containers. The agent reads the list, and accepts no more than DEVICES_MAX lines.
+DEVICES_LIST=$CONFIG/allowed-devices
+DEVICES_MAX=32
+DEVICES_SCRIPT=/usr/local/sbin/fleet-allow-devices
+DEVICES_UNIT=fleet-allow-devices.service
+DEVICES_RULES=/etc/udev/rules.d/99-harmony-fleet.rules
+PORTS_FILE=/etc/sysctl.d/60-harmony-fleet.conf
 # A release lists this file if its compiled programs are laid out for pages larger than 4 KiB.
 LARGE_PAGES=bin/aarch64/LARGE-PAGES
 
@@ -72,6 +79,11 @@ configuration (any of these rewrites the whole configuration; omit them all to k
   --podman                   let the agent run deployments with rootless Podman
   --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
   --updater-config FILE      a complete updater.json
+
+what containers may use (remembered; the configuration stays as it is):
+  --allow-device PATH|CLASS  a path below /dev, or serial, usb, gpio, i2c, spi, video, sound or input; may be repeated,
+                             and adds to earlier grants; none withdraws those
+  --lowest-port N            let containers, and every other user, listen on ports from N up; 1024 withdraws that
 
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
@@ -121,6 +133,7 @@ parse() {
   device_id='' servers='' user='' password_file='' token_file='' creds_file='' ca_file='' artifact_ca_file=''
   podman='' agent_config='' updater_config='' zitadel_key='' zitadel_url='' zitadel_project=''
   oidc_key='' oidc_issuer='' oidc_scopes=''
+  allowed_devices='' keep_devices=yes lowest_port=''
   control=no nats_binary='' init_options=''
   while [ $# -gt 0 ]; do
     case $1 in
@@ -145,7 +158,7 @@ parse() {
         --nats-password-file | --token-file | --creds-file | --ca-file | --artifact-ca-file | --agent-config | \
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
-        --oidc-audience | --oidc-claim | --oidc-device-claim)
+        --oidc-audience | --oidc-claim | --oidc-device-claim | --allow-device | --lowest-port)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -188,9 +201,35 @@ parse_value() {
       matches "$2" '[A-Za-z0-9._:/@#=+-]{1,255}' || usage_error '--oidc-scope: must be one scope, such as openid'
       oidc_scopes="$oidc_scopes $2"
       ;;
+    --allow-device) allow_device "${2%/}" ;;
+    --lowest-port)
+      { matches "$2" '0|[1-9][0-9]{0,3}' && [ "$2" -le 1024 ]; } || usage_error '--lowest-port: must be a number from 0 to 1024'
+      lowest_port=$2
+      ;;
     --nats-binary) nats_binary=$2 ;;
     *) for_init "$1" "$2" ;;
   esac
+}
+
+# Collects the paths of a class. A path covers what is below it, and a final * stands for any ending.
+allow_device() {
+  case $1 in
+    none) keep_devices=no && return 0 ;;
+    serial) set -- '/dev/ttyUSB* /dev/ttyACM* /dev/ttyAMA* /dev/ttyS* /dev/serial*' ;;
+    usb) set -- /dev/bus/usb ;;
+    gpio) set -- '/dev/gpiochip* /dev/gpiomem*' ;;
+    i2c) set -- '/dev/i2c-*' ;;
+    spi) set -- '/dev/spidev*' ;;
+    video) set -- '/dev/video* /dev/media* /dev/v4l* /dev/dri' ;;
+    sound) set -- /dev/snd ;;
+    input) set -- /dev/input ;;
+    *)
+      { matches "$1" '/dev(/[A-Za-z0-9_][A-Za-z0-9_.:+@=#-]*)+\*?' && [ "${#1}" -le 128 ]; } ||
+        usage_error '--allow-device: must be a class such as serial, or a path below /dev of at most 128 characters'
+      [ ! -b "$1" ] || usage_error "--allow-device: $1 is a disk; mount it, and give containers a folder"
+      ;;
+  esac
+  allowed_devices="$allowed_devices $1"
 }
 
 # Collects an option for fleetctl nats init, one word per line.
@@ -221,6 +260,8 @@ check_command_line() {
   configured=no
   [ -z "$device_id$servers$user$password_file$token_file$creds_file$ca_file$artifact_ca_file$podman" ] || configured=yes
   [ -z "$agent_config$updater_config$zitadel_key$oidc_key" ] || configured=yes
+  [ "$allowed_devices$lowest_port/$keep_devices" = /yes ] || [ "$control/$action" = no/install ] ||
+    usage_error '--allow-device and --lowest-port cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     for_init --zitadel-url "$zitadel_url"
@@ -652,7 +693,8 @@ remove() {
 
 remove_leftovers() {
   [ "$dry" = no ] || return 0
-  for leftover_folder in "$LIBRARY" "$CONFIG" "$UNITS" /usr/local/bin /usr/local/sbin; do
+  for leftover_folder in "$LIBRARY" "$CONFIG" "$UNITS" /usr/local/bin /usr/local/sbin "${DEVICES_RULES%/*}" \
+    "${PORTS_FILE%/*}"; do
     rm -f -- "$root$leftover_folder/$TEMP".*
   done
 }
@@ -738,6 +780,7 @@ install() {
   if [ "$configured" = no ] && ! { [ -f "$root$CONFIG/agent.json" ] && [ -f "$root$CONFIG/updater.json" ]; }; then
     usage_error 'this device has no configuration yet: --device-id and --nats-server are required'
   fi
+  list_devices
   remove_leftovers
   # Check before downloading. If the installed updater is too old to answer, we ask the new one below.
   ask_condition "$(installed_updater)"
@@ -761,6 +804,8 @@ install() {
   put_units
   [ "$live" = yes ] || put_image_files
   if [ "$live" = yes ]; then put_podman; else put_image_podman; fi
+  put_devices
+  put_lowest_port
   put_updater
   put_agent
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
@@ -1138,6 +1183,7 @@ EOF
 # Sets up rootless Podman for the agent's user, if Podman is installed. Failures are only warnings.
 put_podman() {
   has podman || return 0
+  check_podman_network
   if ! has newuidmap; then
     warn 'newuidmap is missing: install the uidmap package for rootless containers'
     return 0
@@ -1169,6 +1215,34 @@ put_podman() {
   fi
 }
 
+# Debian's podman only recommends or suggests these. Without them containers do not start, or do not find each other.
+check_podman_network() {
+  network_major=$(awk '/^Package: / { ours = $2 == "podman" } ours && /^Version: / { sub(/^[0-9]+:/, "", $2); print int($2) }' \
+    "$root/var/lib/dpkg/status" 2>/dev/null) || :
+  case $network_major in
+    [0-3]) network_needs slirp4netns slirp4netns ;;
+    4) network_needs slirp4netns slirp4netns && network_needs iptables iptables ;;
+    '') network_needs passt pasta slirp4netns && network_needs iptables iptables nft ;;
+    *) network_needs passt pasta && network_needs nftables nft iptables ;;
+  esac
+  case $network_major in [0-3]) ;; *) network_needs aardvark-dns aardvark-dns dnsname ;; esac
+}
+
+# network_needs PACKAGE PROGRAM...: warns unless one of the programs is installed.
+network_needs() {
+  network_package=$1
+  shift
+  for network_program in "$@"; do
+    for network_folder in bin sbin lib/podman libexec/podman lib/cni libexec/cni; do
+      # A link of Debian's alternatives leads out of an image.
+      for network_file in "$root/usr/$network_folder/$network_program" "$root/usr/local/$network_folder/$network_program"; do
+        [ ! -e "$network_file" ] && [ ! -L "$network_file" ] || return 0
+      done
+    done
+  done
+  warn "$1 is missing: install the $network_package package for the networks of containers"
+}
+
 # first_free_id uid|gid: the first subordinate ID above all ranges that are taken.
 first_free_id() {
   { cat -- "$root/etc/sub$1" 2>/dev/null || :; } |
@@ -1182,6 +1256,7 @@ image_has() { [ -e "$root/usr/bin/$1" ] || [ -e "$root/usr/local/bin/$1" ]; }
 put_image_podman() {
   [ -n "$podman" ] || image_has podman || return 0
   image_has podman || warn 'the image has no Podman: install it there, or the agent will not become READY'
+  ! image_has podman || check_podman_network
   image_has newuidmap || warn 'the image has no newuidmap: install the uidmap package there for rootless containers'
   for podman_kind in uid gid; do
     ! grep -qs "^$ACCOUNT:" "$root/etc/sub$podman_kind" || continue
@@ -1222,6 +1297,103 @@ enable_for_podman() {
     sleep 1
   done
 }
+
+# ---- Hardware and low ports ----
+
+# Writes the paths that are granted after this run to $work/devices.
+list_devices() {
+  {
+    [ "$keep_devices" = no ] || [ ! -f "$root$DEVICES_LIST" ] || cat -- "$root$DEVICES_LIST"
+    printf '%s\n' "$allowed_devices"
+  } | tr -s ' \r' '\n' | sed -n '\|^/dev/.|p' | sort -u >"$work/devices"
+  [ "$(wc -l <"$work/devices")" -le "$DEVICES_MAX" ] ||
+    usage_error "--allow-device: more than $DEVICES_MAX paths; start again with --allow-device none, and use classes or a final *"
+}
+
+# Access comes from an ACL for the agent's group. Unlike joining dialout it needs no reboot and covers only these nodes,
+# and unlike a new owner it takes nothing from other users. udev renews it when hardware is plugged in.
+put_devices() {
+  if [ ! -s "$work/devices" ]; then
+    remove_devices
+    return 0
+  fi
+  # Stopping the unit withdraws what the old list granted.
+  cmp -s -- "$work/devices" "$root$DEVICES_LIST" || ! may_start || stop_devices
+  put_file "$work/devices" "$DEVICES_LIST" 640 "root:$ACCOUNT" ''
+  cat >"$work/script" <<EOF
+#!/bin/sh
+# Written by install.sh. Sets the access of $ACCOUNT (rw or ---) to the character devices in $DEVICES_LIST.
+for path in \$(cat $DEVICES_LIST); do find -L "\$path" -type c -exec readlink -f {} + 2>/dev/null; done |
+  sort -u | sed "s/.*/a+ & - - - - group:$ACCOUNT:\$1,mask::rw/" | systemd-tmpfiles --create -
+EOF
+  put_file "$work/script" "$DEVICES_SCRIPT" 755 root:root ''
+  while read -r devices_path; do
+    case $devices_path in *'*') ;; *) devices_path="$devices_path|$devices_path/*" ;; esac
+    printf 'ACTION!="remove", ENV{DEVNAME}=="%s", RUN+="%s rw"\n' "$devices_path" "$DEVICES_SCRIPT"
+    printf 'ACTION!="remove", SYMLINK=="%s", RUN+="%s rw"\n' "$(printf '%s' "$devices_path" | sed 's,/dev/,,g')" "$DEVICES_SCRIPT"
+  done <"$work/devices" >"$work/rules"
+  put_parent "${DEVICES_RULES%/*}"
+  put_file "$work/rules" "$DEVICES_RULES" 644 root:root ''
+  cat >"$work/unit" <<EOF
+[Unit]
+Description=Hardware for Harmony Fleet containers
+# The user manager, which starts the containers, waits for this.
+Before=systemd-user-sessions.service fleet-agent.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=$DEVICES_SCRIPT rw
+ExecStop=$DEVICES_SCRIPT ---
+TimeoutSec=30s
+EOF
+  put_file "$work/unit" "$UNITS/$DEVICES_UNIT" 644 root:root reload
+  put_parent "$UNITS/multi-user.target.wants"
+  put_link "../$DEVICES_UNIT" "$UNITS/multi-user.target.wants/$DEVICES_UNIT" reload
+  may_start || return 0
+  reload
+  systemctl start "$DEVICES_UNIT" || warn "cannot grant the hardware; see journalctl -u $DEVICES_UNIT"
+}
+
+stop_devices() { is_stopped "$DEVICES_UNIT" || systemctl stop "$DEVICES_UNIT" || :; }
+
+remove_devices() {
+  remove "$DEVICES_RULES"
+  [ "$live" = no ] || [ "$dry" = yes ] || [ ! -f "$root$UNITS/$DEVICES_UNIT" ] || stop_devices
+  remove "$UNITS/multi-user.target.wants/$DEVICES_UNIT"
+  remove "$UNITS/$DEVICES_UNIT"
+  remove "$DEVICES_SCRIPT"
+  remove "$DEVICES_LIST"
+}
+
+put_lowest_port() {
+  [ -n "$lowest_port" ] || return 0
+  # A running agent notices only a limit that falls, so it is restarted.
+  if [ "$lowest_port" = 1024 ]; then
+    [ ! -f "$root$PORTS_FILE" ] || mark agent
+    remove_lowest_port
+    return 0
+  fi
+  printf 'net.ipv4.ip_unprivileged_port_start = %s\n' "$lowest_port" >"$work/sysctl"
+  put_parent "${PORTS_FILE%/*}"
+  put_file "$work/sysctl" "$PORTS_FILE" 644 root:root agent
+  set_lowest_port "$lowest_port"
+}
+
+# Leaves alone a value that someone else has set.
+remove_lowest_port() {
+  [ ! -f "$root$PORTS_FILE" ] || set_lowest_port 1024
+  remove "$PORTS_FILE"
+}
+
+# Despite its name, the setting covers IPv6 too.
+set_lowest_port() {
+  [ "$live" = yes ] && [ "$dry" = no ] || return 0
+  { echo "$1" >"$root/proc/sys/net/ipv4/ip_unprivileged_port_start"; } 2>/dev/null ||
+    warn "cannot set the lowest port to $1 now; it takes effect at the next boot"
+}
+
+# ---- Services ----
 
 reload() {
   ! marked reload || { systemctl daemon-reload && unmark reload; }
@@ -1441,6 +1613,8 @@ uninstall() {
     remove "$UNITS/multi-user.target.wants/$uninstall_unit"
     remove "$UNITS/$uninstall_unit"
   done
+  remove_devices
+  remove_lowest_port
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"
   remove /usr/lib/sysusers.d/harmony-fleet.conf
