@@ -5,11 +5,25 @@
  */
 import { type Decoded, decodeError, list, object, oneOf, optional, refined, text } from "../contracts/codec.ts";
 import { absolutePath } from "../contracts/formats.ts";
+import { natsSettings } from "../lib/bus/nats_settings.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../lib/identity/identity_settings.ts";
 import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../lib/identity/issuer.ts";
 
 /** The NATS account to which the callout admits devices. */
 export const DEVICES_ACCOUNT = "DEVICES";
+/** The empty account in which a device with a key learns its id, or why it is kept out. */
+export const JOINING_ACCOUNT = "JOINING";
+
+/** Not part of `callout.json`, because the callout of an earlier release refuses settings that it does not know. */
+export const REGISTRY_SETTINGS_FILE = "joining.json";
+
+/** That file, beside `callout.json`. It lets the callout admit devices by their keys, and keep revoked ones out. */
+export const registrySettings = object({
+  /** A login that may read and write the bucket `device-logins`. */
+  nats: natsSettings,
+  /** A random secret, the same for all callouts, from which they derive the ids and receipts of devices. */
+  receiptKeyFile: absolutePath,
+});
 
 /** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] as const;

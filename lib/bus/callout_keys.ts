@@ -8,8 +8,9 @@
  */
 import { nkeys } from "@nats-io/nats-core";
 import { Buffer } from "node:buffer";
-import { createPrivateKey, type KeyObject, sign } from "node:crypto";
+import { type KeyObject, sign } from "node:crypto";
 import nacl from "tweetnacl";
+import { keyBytes, privateKeyOf } from "./nkey.ts";
 
 /** Servers whose shared encryption key a callout keeps. A server has a new one after each start. */
 const CALLOUT_SERVER_KEYS_MAX = 64;
@@ -36,17 +37,6 @@ export function calloutPublicKey(kind: CalloutKeyKind, seed: string): string {
   throw new Error(`it is not the seed of ${name} nkey: 58 characters that start with ${seedPrefix}`);
 }
 
-const BASE32 = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-
-/** The 32 bytes that follow a seed's two prefix bytes, or a public key's one. */
-function keyBytes(nkey: string): Uint8Array {
-  const bits = Array.from(nkey, (letter) => BASE32.indexOf(letter).toString(2).padStart(5, "0")).join("");
-  const key = bits.slice(nkey.startsWith("S") ? 16 : 8);
-  return Uint8Array.from({ length: 32 }, (_, index) => parseInt(key.slice(8 * index, 8 * index + 8), 2));
-}
-
-/** What turns the bytes of an Ed25519 seed into a PKCS #8 document (RFC 8410). */
-const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
 const JWT_HEADER = Buffer.from('{"typ":"JWT","alg":"ed25519-nkey"}').toString("base64url");
 
 export class SigningKey {
@@ -55,8 +45,7 @@ export class SigningKey {
 
   constructor(seed: string) {
     this.publicKey = calloutPublicKey("signing", seed);
-    const key = Buffer.concat([PKCS8_PREFIX, keyBytes(seed.trim())]);
-    this.#key = createPrivateKey({ key, format: "der", type: "pkcs8" });
+    this.#key = privateKeyOf(seed.trim());
   }
 
   /** A NATS JWT with this key as its issuer. */

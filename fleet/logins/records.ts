@@ -1,0 +1,159 @@
+/**
+ * The records of the `device-logins` bucket: join tokens, the keys of devices, and revoked device ids. The callout, the
+ * operator and `fleetctl` all write them, each time by compare-and-set.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
+import {
+  decodeBytes,
+  type Decoded,
+  decodeError,
+  type Decoder,
+  flag,
+  integer,
+  object,
+  oneOf,
+  optional,
+  refined,
+} from "../../contracts/codec.ts";
+import { deviceId, groups, instant, labels, sha256Hex, shortText } from "../../contracts/formats.ts";
+import { fleetId, publicKey, tokenId } from "../../contracts/joining.ts";
+import { DEVICE_ID_MAX_CHARS, FLEET_SIZE_MAX } from "../../contracts/limits.ts";
+import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
+
+/** Length of the random part of a device id: 60 bits. */
+export const ID_SUFFIX_CHARS = 12;
+
+/** What the ids of a token's devices start with. */
+export const idPrefix = refined(deviceId, (prefix, path) => {
+  const maxChars = DEVICE_ID_MAX_CHARS - ID_SUFFIX_CHARS - 1;
+  if (prefix.length > maxChars) throw decodeError(path, `has ${prefix.length} characters, at most ${maxChars}`);
+  return prefix;
+});
+
+const tokenRecord = object({
+  fleetId,
+  secretSha256: sha256Hex,
+  prefix: idPrefix,
+  groups,
+  labels,
+  uses: integer(1, FLEET_SIZE_MAX),
+  used: integer(0),
+  /** The key that spent the last use. Its record may still be missing, because that takes a second write. */
+  lastKey: optional(publicKey),
+  requiresApproval: flag,
+  /** Set by a restore, which may have undone the token's revocation or some of its uses. */
+  unconfirmed: optional(flag),
+  createdAt: instant,
+  expiresAt: optional(instant),
+  revokedAt: optional(instant),
+});
+export type TokenRecord = Decoded<typeof tokenRecord>;
+
+const keyRecord = object({
+  fleetId,
+  deviceId,
+  tokenId,
+  /**
+   * `waiting` is new, and `returning` had joined before the server forgot it: both need approval. `joined` may log in,
+   * and becomes `admitted` once it has its Device, so that a deleted Device does not get its groups back.
+   */
+  state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
+  since: instant,
+  /** Where it first connected from. */
+  address: optional(shortText),
+});
+export type KeyRecord = Decoded<typeof keyRecord>;
+
+/** Keeps a device out, whether it has a key or an issuer's token. */
+const revocationRecord = object({ revokedAt: instant });
+export type RevocationRecord = Decoded<typeof revocationRecord>;
+
+export interface Stored<T> {
+  readonly name: string;
+  readonly record: T;
+  readonly revision: number;
+}
+
+/** The records of one kind, each under the key `<kind>.<name>`. */
+export class Records<T> {
+  readonly filter: string;
+  readonly #prefix: string;
+  readonly #decoder: Decoder<T>;
+
+  constructor(kind: string, decoder: Decoder<T>) {
+    this.#prefix = `${kind}.`;
+    this.filter = `${kind}.*`;
+    this.#decoder = decoder;
+  }
+
+  key(name: string): string {
+    return this.#prefix + name;
+  }
+
+  nameOf(key: string): string {
+    return key.slice(this.#prefix.length);
+  }
+
+  /** Null for a malformed record, which admits nobody. */
+  decode({ key, revision, value }: BusEntry): Stored<T> | null {
+    try {
+      const record = decodeBytes(this.#decoder, value, documentMaxBytes(BUCKETS.logins));
+      return { name: this.nameOf(key), record, revision };
+    } catch {
+      return null;
+    }
+  }
+
+  async get(bucket: KvBucket, name: string): Promise<Stored<T> | null> {
+    const entry = await bucket.get(this.key(name));
+    return entry && this.decode(entry);
+  }
+
+  async list(bucket: KvBucket): Promise<Stored<T>[]> {
+    const found = new Map<string, Stored<T> | null>();
+    await bucket.snapshot(this.filter, (entry) => found.set(entry.key, this.decode(entry)));
+    return found.values().filter((stored) => stored !== null).toArray();
+  }
+
+  /** Writes the record if it is still at `revision` or, without one, if there is none. @returns whether it did */
+  async write(bucket: KvBucket, name: string, record: T, revision?: number): Promise<boolean> {
+    const [key, value] = [this.key(name), new TextEncoder().encode(JSON.stringify(this.#decoder(record, "")))];
+    return (await (revision === undefined ? bucket.create(key, value) : bucket.update(key, value, revision))).ok;
+  }
+
+  /** Tries again after each conflict. @returns the new record, or null if there is none to change */
+  async change(bucket: KvBucket, name: string, change: (record: T) => T): Promise<T | null> {
+    while (true) {
+      const stored = await this.get(bucket, name);
+      if (stored === null) return null;
+      const changed = change(stored.record);
+      if (changed === stored.record || await this.write(bucket, name, changed, stored.revision)) return changed;
+    }
+  }
+}
+
+/** By token id. */
+export const TOKENS = new Records("token", tokenRecord);
+/** By public key. */
+export const KEYS = new Records("key", keyRecord);
+/** By device id. */
+export const REVOCATIONS = new Records("revoked", revocationRecord);
+
+/** A token is 256 random bits, so a fast hash is enough. */
+export function tokenDigest(token: string): string {
+  return createHash("sha256").update(token).digest("hex");
+}
+
+export function needsApproval({ state }: KeyRecord): boolean {
+  return state === "waiting" || state === "returning";
+}
+
+/** Why a token lets no further device join, or null. */
+export function tokenRefusal(token: TokenRecord, nowMs: number) {
+  if (token.revokedAt !== undefined) return "TokenRevoked";
+  if (token.expiresAt !== undefined && Date.parse(token.expiresAt) <= nowMs) return "TokenExpired";
+  return token.used >= token.uses ? "TokenUsedUp" : null;
+}

@@ -1,0 +1,47 @@
+/**
+ * A device's own key, a user nkey, and the signed logins of `contracts/joining.ts`.
+ *
+ * @module
+ */
+import { nkeys } from "@nats-io/nats-core";
+import { Buffer } from "node:buffer";
+import { type KeyObject, sign, verify } from "node:crypto";
+import { type Credential, credentialText, signedText } from "../../contracts/joining.ts";
+import { privateKeyOf, publicKeyOf } from "./nkey.ts";
+
+/** Members of the client's `CONNECT`. */
+export interface KeyLogin {
+  readonly nkey: string;
+  readonly sig: string;
+  readonly auth_token: string;
+}
+
+export function newDeviceSeed(): string {
+  return new TextDecoder().decode(nkeys.createUser().getSeed());
+}
+
+export class DeviceKey {
+  readonly publicKey: string;
+  readonly #key: KeyObject;
+
+  /** @throws {Error} unless it is the seed of a user nkey */
+  constructor(seed: string) {
+    if (!seed.startsWith("SU")) throw new Error("it is not the seed of a user nkey");
+    this.publicKey = nkeys.fromSeed(Buffer.from(seed)).getPublicKey();
+    this.#key = privateKeyOf(seed);
+  }
+
+  login(fleetId: string, credential: Credential, nonce: string): KeyLogin {
+    const signature = sign(null, Buffer.from(signedText(credential.purpose, fleetId, nonce)), this.#key);
+    return { nkey: this.publicKey, sig: signature.toString("base64url"), auth_token: credentialText(credential) };
+  }
+}
+
+/** The server passes a signature on without checking it. */
+export function isSignedBy(publicKey: string, text: string, signature: string): boolean {
+  try {
+    return verify(null, Buffer.from(text), publicKeyOf(publicKey), Buffer.from(signature, "base64url"));
+  } catch {
+    return false;
+  }
+}
