@@ -5,6 +5,7 @@
  * @module
  */
 import { canonicalJson } from "./canonical_json.ts";
+import { type ContainerSettings, FILE_MODE_DEFAULT } from "./container_settings.ts";
 import { defined } from "./defined.ts";
 import {
   CONTAINER_STOP_DEFAULT_S,
@@ -41,10 +42,12 @@ export interface ContentSecret {
   readonly name: string;
   /** The environment variable that receives it; empty for a file. */
   readonly env: string;
+  /** The file's path, if it is not `/run/secrets/NAME`. */
+  readonly target?: string;
 }
 
 /** Absent members are left to the image or to Podman. */
-export interface ContainerContent {
+export interface ContainerContent extends ContainerSettings {
   readonly image: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly entrypoint?: readonly string[];
@@ -88,6 +91,7 @@ export function containerContent(container: WorkloadContainer): ContainerContent
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
     ...defined({ entrypoint, command, user, networkMode }),
     ...laterContent(container),
+    ...settingsContent(container),
   };
 }
 
@@ -104,8 +108,47 @@ function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContai
         startPeriodS: healthCheck.startPeriodSeconds ?? 0,
       },
     }),
-    ...(secrets.length === 0 ? {} : { secrets: secrets.map(({ env = "", name }) => ({ name, env })) }),
+    ...(secrets.length === 0
+      ? {}
+      : { secrets: secrets.map(({ env = "", name, target }) => defined({ name, env, target })) }),
   };
+}
+
+/** Omits the members that are unused, whether absent, empty or false. */
+function settingsContent(container: WorkloadContainer): ContainerSettings {
+  const { aliases, capabilities, dependsOn, deviceEnv, devices, extraHosts, files, sysctls, tmpfs, ulimits } =
+    container;
+  const { hostname, noNewPrivileges, packedFiles, readOnlyRoot, shmSizeMiB, stopSignal, workingDir } = container;
+  return defined({
+    aliases: unlessEmpty(aliases),
+    hostname,
+    extraHosts: unlessEmpty(extraHosts),
+    dependsOn: unlessEmpty(dependsOn?.map((dependency) => ({ condition: "started" as const, ...dependency }))),
+    files: unlessEmpty(files?.map((file) => ({ mode: FILE_MODE_DEFAULT, uid: 0, gid: 0, ...file }))),
+    packedFiles,
+    devices: unlessEmpty(devices?.map(({ source, target = source }) => ({ source, target }))),
+    deviceEnv: unlessEmpty(deviceEnv),
+    capabilities: unlessEmpty(defined({ add: unlessEmpty(capabilities?.add), drop: unlessEmpty(capabilities?.drop) })),
+    sysctls: unlessEmpty(sysctls),
+    tmpfs: unlessEmpty(tmpfs),
+    shmSizeMiB,
+    readOnlyRoot: readOnlyRoot || undefined,
+    noNewPrivileges: noNewPrivileges || undefined,
+    ulimits: unlessEmpty(ulimits),
+    workingDir,
+    stopSignal,
+  });
+}
+
+function unlessEmpty<T extends object>(value: T | undefined): T | undefined {
+  return value !== undefined && Object.keys(value).length > 0 ? value : undefined;
+}
+
+/** Whether a container uses anything that entry schema 4 has added. */
+export function usesSettings(container: WorkloadContainer): boolean {
+  const { networkMode, secrets = [] } = container;
+  return networkMode === "deployment" || secrets.some(({ target }) => target !== undefined) ||
+    Object.keys(settingsContent(container)).length > 0;
 }
 
 /** Whether a workload uses members that a schema 1 agent would ignore. Such an agent must not run it. */

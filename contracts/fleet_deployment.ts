@@ -7,7 +7,7 @@
  * @module
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "./codec.ts";
-import { needsLaterAgent } from "./container_content.ts";
+import { needsLaterAgent, usesSettings } from "./container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "./formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, IN_FLIGHT_MAX, SOAK_MAX_S } from "./limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "./placement.ts";
@@ -119,9 +119,10 @@ export type DesiredGeneration = {
 export const DESIRED_ENTRY_SCHEMA = 1;
 /**
  * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
- * container's `limits`, `healthCheck` and `secrets`, and schema 3 `healthCheck.restart`.
+ * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, and schema 4 the deployment's
+ * network, start order, files, devices and kernel settings.
  */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 3;
+export const DESIRED_ENTRY_SCHEMA_NEWEST = 4;
 
 /**
  * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
@@ -130,6 +131,7 @@ export const DESIRED_ENTRY_SCHEMA_NEWEST = 3;
  * @param workload The workload
  */
 export function entrySchemaOf(workload: PodmanV0): number {
+  if (workload.containers.some(usesSettings)) return 4;
   if (workload.containers.some(({ healthCheck }) => healthCheck?.restart)) return 3;
   return needsLaterAgent(workload) ? 2 : DESIRED_ENTRY_SCHEMA;
 }

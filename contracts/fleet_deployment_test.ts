@@ -9,6 +9,7 @@ import {
 import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../agent/podman/podman_http.ts";
 import { WORKLOAD_SETTLE_MS } from "../agent/workloads/apply_steps.ts";
 import { RESTART_STABLE_MS } from "../agent/workloads/slot_history.ts";
+import { neededByRule, WHOLE_WORKLOAD } from "../testing/samples/stack_container.ts";
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { deployment, deploymentFailed, desiredWeb } from "../testing/samples/deployment_documents.ts";
 import { WIRE_SAMPLES } from "../testing/samples/wire_samples.ts";
@@ -53,8 +54,9 @@ const sizeBytes = (document: unknown) => new TextEncoder().encode(JSON.stringify
 pure("FleetDeployment validates every field", () => {
   const { spec } = deployment;
   const selector = { ...spec.targetSelector, matchExpressions: [] };
-  const options = { anything: ["targetSelector.matchExpressions"] };
+  const options = { anything: ["targetSelector.matchExpressions"], neededByRule: neededByRule("podmanV0.") };
   const settings = {
+    podmanV0: WHOLE_WORKLOAD,
     revision: 2,
     paused: false,
     soakSeconds: 60,
@@ -87,13 +89,20 @@ pure("FleetDeployment validates every field", () => {
 });
 
 pure("a desired deployment validates every field, and is also a valid entry", () => {
-  assertStrictDecoder(desiredDeployment, desiredWeb);
+  const version = "0123456789ab";
+  const own = {
+    values: { labels: { site: "basel" }, secrets: { password: version } },
+    logins: { "r.example": version },
+  };
+  assertStrictDecoder(desiredDeployment, { ...desiredWeb, ...own, podmanV0: WHOLE_WORKLOAD }, {
+    neededByRule: neededByRule("podmanV0."),
+  });
   const { podmanV0: _, ...header } = desiredWeb;
   assertEquals(desiredEntry(desiredWeb, ""), header);
 });
 
 pure("a deployment status validates every field", () => {
-  assertStrictDecoder(deploymentStatus, deploymentFailed);
+  assertStrictDecoder(deploymentStatus, { ...deploymentFailed, values: "0123456789ab" });
   for (const phase of DEPLOYMENT_PHASES) deploymentStatus({ ...deploymentFailed, phase }, "");
   for (const reason of DEPLOYMENT_REASONS) deploymentStatus({ ...deploymentFailed, reason }, "");
   for (const state of CONTAINER_STATES) {
@@ -189,5 +198,11 @@ pure("an entry requires the oldest agent that supports all its fields", () => {
     assertEquals(schemaOf(late), 2);
   }
   assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: false } }), 2);
-  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: true } }), DESIRED_ENTRY_SCHEMA_NEWEST);
+  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: true } }), 3);
+  for (const unused of [{ files: [] }, { readOnlyRoot: false }, { capabilities: { add: [] } }, { sysctls: {} }]) {
+    assertEquals(schemaOf(unused), 1);
+  }
+  for (const used of [{ networkMode: "deployment" }, { secrets: [{ name: "s", target: "/s" }] }, { hostname: "a" }]) {
+    assertEquals(schemaOf(used), DESIRED_ENTRY_SCHEMA_NEWEST);
+  }
 });

@@ -100,7 +100,8 @@ export const groupName: Decoder<string> = text({
 /** Decodes a list of groups, which may be empty. */
 export const groups: Decoder<string[]> = list(groupName, GROUPS_MAX);
 
-const labelKey = text({
+/** Decodes the key of a label. */
+export const labelKey: Decoder<string> = text({
   what: "a label key such as site or example.com/site",
   maxChars: LABEL_KEY_MAX_CHARS,
   pattern: /^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$/,

@@ -17,6 +17,16 @@ import {
   refined,
   text,
 } from "./codec.ts";
+import { checkContainer, checkDependencies, CONTAINER_RULES, DEPENDENCY_RULE } from "./container_conflicts.ts";
+import {
+  containerName,
+  containerPath,
+  environmentName,
+  firstRepeated,
+  mountTarget,
+  NO_DOT_SEGMENTS,
+} from "./container_formats.ts";
+import { CONTAINER_SETTINGS } from "./container_settings.ts";
 import { labels } from "./formats.ts";
 import { image } from "./image_reference.ts";
 import {
@@ -25,13 +35,11 @@ import {
   CONTAINER_CPU_MAX_PERCENT,
   CONTAINER_MEMORY_MAX_MIB,
   CONTAINER_MEMORY_MIN_MIB,
-  CONTAINER_NAME_MAX_CHARS,
   CONTAINER_STOP_DEFAULT_S,
   CONTAINER_STOP_MAX_S,
   CONTAINER_USER_MAX_CHARS,
   DEPLOYMENT_CONTAINERS_MAX,
   ENVIRONMENT_MAX,
-  ENVIRONMENT_NAME_MAX_CHARS,
   ENVIRONMENT_VALUE_MAX_CHARS,
   HEALTH_INTERVAL_DEFAULT_S,
   HEALTH_INTERVAL_MAX_S,
@@ -50,7 +58,7 @@ import {
 } from "./limits.ts";
 import { described, keyedBy, schemaOf, withRules } from "./schema.ts";
 
-export { image };
+export { containerName, image };
 
 /** Prefix of the labels that the agent writes on its containers; no deployment may write one of them. */
 export const OWN_LABEL_PREFIX = "fleet.nationtech.io/";
@@ -61,15 +69,8 @@ export const PULL_POLICIES = ["missing", "always", "never"] as const;
 export const RESTART_POLICIES = ["no", "on-failure", "always", "unless-stopped"] as const;
 /** One of {@link RESTART_POLICIES}. */
 export type RestartPolicy = (typeof RESTART_POLICIES)[number];
-/** Network modes: the host's, Podman's bridge, none, or Podman's default private network. */
-export const NETWORK_MODES = ["host", "bridge", "none", "private"] as const;
-
-/** Decodes the name of a container within its deployment: one lower-case DNS label. */
-export const containerName: Decoder<string> = text({
-  what: "a container name (lower-case letters, digits and inner hyphens)",
-  maxChars: CONTAINER_NAME_MAX_CHARS,
-  pattern: /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/,
-});
+/** Network modes: the host's, Podman's bridge, none, Podman's default private network, or the deployment's own. */
+export const NETWORK_MODES = ["host", "bridge", "none", "private", "deployment"] as const;
 
 const word = text({
   what: "text",
@@ -79,11 +80,6 @@ const word = text({
   pattern: /^[^\u0000]*$/,
 });
 const words = list(word, COMMAND_WORDS_MAX, 1);
-const environmentName = text({
-  what: "the name of an environment variable",
-  maxChars: ENVIRONMENT_NAME_MAX_CHARS,
-  pattern: /^[A-Za-z_][A-Za-z0-9_.-]*$/,
-});
 const environmentValue = text({
   what: "text",
   maxChars: ENVIRONMENT_VALUE_MAX_CHARS,
@@ -92,21 +88,11 @@ const environmentValue = text({
   pattern: /^[^\u0000]*$/,
 });
 
-const containerPath = text({
-  what: "an absolute path without colons, commas and control characters",
-  maxChars: VOLUME_PATH_MAX_CHARS,
-  // deno-lint-ignore no-control-regex -- control characters are what it refuses
-  pattern: /^\/[^\u0000-\u001f\u007f:,]*$/,
-  check: (value) =>
-    value.split("/").some((part) => part === ".." || part === ".") ? "must not contain . or .. segments" : undefined,
-});
 const volumeName = text({
   what: "a volume name (letters, digits and . _ -)",
   maxChars: VOLUME_PATH_MAX_CHARS,
   pattern: /^[A-Za-z0-9][A-Za-z0-9_.-]*$/,
 });
-
-const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
 
 const volumeShape = object({
   type: described(
@@ -193,8 +179,7 @@ const healthCheck = object({
   restart: described("Whether the agent restarts the container while it is unhealthy. Default false.", optional(flag)),
 });
 
-/** Decodes a reference to a secret created on the device with `podman secret create`. */
-const usedSecret = object({
+const usedSecretShape = object({
   name: described(
     "The secret's name in Podman.",
     text({
@@ -207,7 +192,17 @@ const usedSecret = object({
     "The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'.",
     optional(environmentName),
   ),
+  // Requires entry schema 4.
+  target: described("The path to mount it at instead.", optional(mountTarget)),
 });
+/** Decodes a reference to a secret. */
+const usedSecret = withRules(
+  refined(usedSecretShape, (secret, path) => {
+    if (secret.env !== undefined && secret.target !== undefined) throw decodeError(path, "has both env and target");
+    return secret;
+  }),
+  { rule: "!has(self.env) || !has(self.target)", message: "must not have both env and target" },
+);
 
 const ownLabels = refined(labels, (value, path) => {
   const own = Object.keys(value).find((key) => key.startsWith(OWN_LABEL_PREFIX));
@@ -242,7 +237,8 @@ const containerShape = object({
     })),
   ),
   networkMode: described(
-    "The container's network. Default 'private', unless Podman is configured otherwise on the device.",
+    "The container's network. With 'deployment', containers find each other by name. " +
+      "Default 'private', unless Podman is configured otherwise on the device.",
     optional(oneOf(NETWORK_MODES)),
   ),
   restartPolicy: described(
@@ -254,7 +250,7 @@ const containerShape = object({
     optional(integer(0, CONTAINER_STOP_MAX_S)),
   ),
   labels: described("Labels of the container in Podman.", optional(containerLabels)),
-  // The remaining members require desired-state entry schema 2 (`fleet_deployment.ts`).
+  // The next three members require desired-state entry schema 2 (`fleet_deployment.ts`).
   limits: described("Resource limits. Default none.", optional(containerLimits)),
   healthCheck: described(
     "The container is 'ready' once this succeeds. Default none, even if the image defines one.",
@@ -264,34 +260,15 @@ const containerShape = object({
     "Secrets created on the device with 'podman secret create'.",
     optional(list(usedSecret, SECRETS_MAX)),
   ),
+  ...CONTAINER_SETTINGS,
 });
 
 const checkedContainer = refined(containerShape, (container, path) => {
-  const at = (name: string) => path === "" ? name : `${path}.${name}`;
-  const { env = {}, networkMode, ports = [], secrets = [], volumes = [] } = container;
-  if (ports.length > 0 && (networkMode === "host" || networkMode === "none")) {
-    throw decodeError(at("ports"), `cannot be published with networkMode ${networkMode}`);
-  }
-  const repeated = firstRepeated(volumes.map(({ target }) => target));
-  if (repeated !== undefined) {
-    throw decodeError(at(`volumes[${repeated}].target`), "is the target of another volume too");
-  }
-  const places = secrets.map((secret) => secret.env === undefined ? `file ${secret.name}` : `variable ${secret.env}`);
-  const taken = firstRepeated([...Object.keys(env).map((name) => `variable ${name}`), ...places]);
-  if (taken !== undefined) {
-    throw decodeError(at(`secrets[${taken - Object.keys(env).length}]`), "conflicts with another secret or variable");
-  }
+  checkContainer(container, path);
   return container;
 });
 /** Decodes one container of a deployment. */
-export const workloadContainer: Decoder<WorkloadContainer> = withRules(checkedContainer, {
-  rule:
-    "!has(self.ports) || size(self.ports) == 0 || !has(self.networkMode) || !(self.networkMode in ['host', 'none'])",
-  message: "ports cannot be published with networkMode host or none",
-}, {
-  rule: "!has(self.secrets) || !has(self.env) || self.secrets.all(s, !has(s.env) || !(s.env in self.env))",
-  message: "secrets must not set a variable that env sets",
-});
+export const workloadContainer: Decoder<WorkloadContainer> = withRules(checkedContainer, ...CONTAINER_RULES);
 /** One container of a deployment. */
 export type WorkloadContainer = {
   readonly name: string;
@@ -316,19 +293,40 @@ export type WorkloadContainer = {
     readonly startPeriodSeconds?: number;
     readonly restart?: boolean;
   };
-  readonly secrets?: { readonly name: string; readonly env?: string }[];
+  readonly secrets?: { readonly name: string; readonly env?: string; readonly target?: string }[];
+  readonly aliases?: string[];
+  readonly hostname?: string;
+  readonly extraHosts?: { readonly name: string; readonly address: string }[];
+  readonly dependsOn?: { readonly name: string; readonly condition?: "started" | "healthy" | "completed" }[];
+  readonly files?: {
+    readonly target: string;
+    readonly content?: string;
+    readonly base64?: string;
+    readonly mode?: string;
+    readonly uid?: number;
+    readonly gid?: number;
+  }[];
+  readonly packedFiles?: string;
+  readonly devices?: { readonly source: string; readonly target?: string }[];
+  readonly deviceEnv?: Record<
+    string,
+    { readonly from: "id" | "label"; readonly label?: string; readonly default?: string }
+  >;
+  readonly capabilities?: { readonly add?: string[]; readonly drop?: string[] };
+  readonly sysctls?: Record<string, string>;
+  readonly tmpfs?: { readonly target: string; readonly sizeMiB?: number; readonly mode?: string }[];
+  readonly shmSizeMiB?: number;
+  readonly readOnlyRoot?: boolean;
+  readonly noNewPrivileges?: boolean;
+  readonly ulimits?: { readonly name: string; readonly soft: number; readonly hard: number }[];
+  readonly workingDir?: string;
+  readonly stopSignal?: string;
 };
-
-/** Index of the first duplicate. */
-function firstRepeated(items: readonly string[]): number | undefined {
-  const index = items.findIndex((item, at) => items.indexOf(item) !== at);
-  return index < 0 ? undefined : index;
-}
 
 const containers = withRules(list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1), {
   rule: "self.all(a, self.exists_one(b, a.name == b.name))",
   message: "must not have two containers with the same name",
-});
+}, DEPENDENCY_RULE);
 
 const workload = refined(
   object({ containers: described("The containers that each target runs.", containers) }),
@@ -344,6 +342,7 @@ const workload = refined(
     );
     const taken = firstRepeated(ports.map(({ key }) => key));
     if (taken !== undefined) throw decodeError(ports[taken]?.at ?? at, "is published twice");
+    checkDependencies(value.containers, at);
     return value;
   },
 );

@@ -1,19 +1,18 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { assertRejected, assertStrictDecoder } from "../testing/assert/strict_decoder.ts";
 import { workload } from "../testing/samples/deployment_documents.ts";
+import { neededByRule, WHOLE_WORKLOAD } from "../testing/samples/stack_container.ts";
 import { FleetError } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { containerName, image, podmanV0, publishedPort, volume, workloadContainer } from "./podman_workload.ts";
 import { pure } from "../testing/pure.ts";
 
-const [app, , worker] = workload.containers;
 const minimal = { name: "app", image: "localhost/app:1" };
 const problem = (value: unknown) => assertThrows(() => podmanV0(value, "podmanV0"), FleetError).message;
 const workloadOf = (...containers: unknown[]) => ({ containers });
 
 pure("podmanV0 validates every field of every container", () => {
-  assertStrictDecoder(podmanV0, workload);
-  assertStrictDecoder(workloadContainer, { ...app, ...worker });
+  assertStrictDecoder(podmanV0, WHOLE_WORKLOAD, { neededByRule: neededByRule("") });
   assertEquals(podmanV0(workload, ""), podmanV0(structuredClone(workload), ""));
 });
 

@@ -6,7 +6,7 @@
 import { API_VERSION } from "../../contracts/resource.ts";
 import { uid } from "./fleet_documents.ts";
 
-/** A workload with every member. */
+/** A workload with every member up to entry schema 3. */
 export const workload = {
   containers: [
     {

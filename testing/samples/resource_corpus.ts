@@ -8,6 +8,7 @@ import { LABELS_MAX } from "../../contracts/limits.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import type { Schema } from "../../contracts/schema.ts";
 import { resourceSchema } from "../../fleet/kinds/resource_schema.ts";
+import { STACK_CONTAINER } from "./stack_container.ts";
 
 /** Values to put at a dotted path. `undefined` removes the field. */
 export type Changes = readonly [kind: ResourceKind, path: string, values: readonly unknown[]];
@@ -103,6 +104,13 @@ const LARGE_WORKLOAD = times(64, (index) => ({
   labels: entries(64, ""),
 }));
 
+/** Each container waits for the last sixteen, which takes the longest search. */
+const DEPENDENT_WORKLOAD = times(64, (index) => ({
+  name: `c${index}`,
+  image: "localhost/a:1",
+  dependsOn: index < 48 ? times(16, (other) => ({ name: `c${48 + other}` })) : [],
+}));
+
 export const GOOD: readonly Changes[] = [
   ["Device", "metadata.name", ["a".repeat(63)]],
   ["Device", "metadata.labels", [{ "device-id": "sample" }, entries(LABELS_MAX - 1)]],
@@ -120,7 +128,8 @@ export const GOOD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.healthCheck`, [{ command: ["c"], restart: true }]],
   ["FleetDeployment", `${APP}.ports.0.hostIp`, ["FE80::1"]],
   ["FleetDeployment", `${APP}.volumes.0.target`, ["/a/.b/..c"]],
-  ["FleetDeployment", "spec.podmanV0.containers", [LARGE_WORKLOAD]],
+  ["FleetDeployment", "spec.podmanV0.containers", [LARGE_WORKLOAD, DEPENDENT_WORKLOAD]],
+  ["FleetDeployment", APP, [STACK_CONTAINER]],
   ["TaskSchedule", "spec.schedule", [{ daily: { at: "23:59" } }, { yearly: { month: 12, day: 31, at: "00:00" } }]],
   ["TaskSchedule", "spec.schedule", crons("0 2 * * 1-5", " 0  2 1,15 * * ")],
 ];
@@ -153,6 +162,19 @@ export const BAD: readonly Changes[] = [
   ["FleetDeployment", `${APP}.volumes.0.source`, ["data", "/a/../b", "/a:b"]],
   ["FleetDeployment", `${APP}.volumes.1.source`, ["/data"]],
   ["FleetDeployment", `${APP}.volumes.1.target`, ["/etc/shop", "/a/."]],
+  ["FleetDeployment", APP, [{ ...STACK_CONTAINER, networkMode: "host", aliases: [] }]],
+  ["FleetDeployment", `${APP}.aliases`, [["web"]]],
+  ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "nobody" }], [{ name: "metrics" }, { name: "metrics" }]]],
+  ["FleetDeployment", `${APP}.files`, [[{ target: "/a" }], [{ target: "/a", content: "", base64: "AA==" }]]],
+  ["FleetDeployment", `${APP}.files`, [[{ target: "/a/../b", content: "" }], [{ target: "/a", base64: "AAA" }]]],
+  ["FleetDeployment", `${APP}.devices`, [[{ source: "/etc/shadow" }], [{ source: "/dev/../etc" }]]],
+  ["FleetDeployment", `${APP}.deviceEnv`, [{ LOG_LEVEL: { from: "id" } }, { A: { from: "label" } }]],
+  ["FleetDeployment", `${APP}.deviceEnv`, [{ A: { from: "id", default: "a" } }]],
+  ["FleetDeployment", `${APP}.capabilities`, [{ add: ["ALL"] }, { add: ["SYS_ADMIN"] }, { drop: ["CAP_KILL"] }]],
+  ["FleetDeployment", `${APP}.sysctls`, [{ "kernel.shmmax": "1" }]],
+  ["FleetDeployment", `${APP}.ulimits`, [[{ name: "nofile", soft: 2, hard: 1 }]]],
+  ["FleetDeployment", `${APP}.secrets`, [[{ name: "a", env: "A", target: "/a" }]]],
+  ["FleetDeployment", `${APP}.workingDir`, ["/a/.."]],
   ["TaskSchedule", "spec.schedule", [{}, { daily: { at: "24:00" } }, { daily: { at: "02:00" }, cron: "0 2 * * *" }]],
   ["TaskSchedule", "spec.schedule", crons("@daily", "0 0 2 * * *", "0 2 1 * 1", "0 2 */2 * 1", "TZ=UTC 2 * * *")],
 ];
@@ -166,6 +188,8 @@ export const ONLY_SERVER_ACCEPTS: readonly Changes[] = [
   // Beyond CEL's cost budget.
   ["FleetDeployment", `${APP}.ports`, [times(2, () => ({ containerPort: 80, hostPort: 80 }))]],
   ["FleetDeployment", `${APP}.secrets`, [[{ name: "a" }, { name: "a" }]]],
+  ["FleetDeployment", `${APP}.tmpfs`, [[{ target: "/etc/shop" }]]],
+  ["FleetDeployment", `${APP}.dependsOn`, [[{ name: "metrics", condition: "healthy" }]]],
   // CEL has no size as JSON, no length in UTF-16, and another URL parser.
   ["FleetDeployment", `${APP}.env`, [entries(17, "v".repeat(8_000)), { A: "😀".repeat(5_000) }]],
   ["AgentRelease", URL_PATH, ["https://h:99999/a"]],

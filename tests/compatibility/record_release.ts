@@ -95,7 +95,7 @@ async function recordRuns(mixed: MixedFleet, { ScriptedDevice, ScriptedSystem }:
   await Promise.all(running);
 }
 
-/** Also a deployment whose entries need schema 2. */
+/** Also a deployment whose entries need schema 3. */
 async function addScheduleAndHold(mixed: MixedFleet): Promise<void> {
   await mixed.apply(
     resource("TaskSchedule", "yearly", {
@@ -105,7 +105,14 @@ async function addScheduleAndHold(mixed: MixedFleet): Promise<void> {
     resource("FleetDeployment", "limited", {
       allowedGroups: ["edge"],
       targetSelector: {},
-      podmanV0: { containers: [{ name: "app", image: "localhost/app:1", limits: { memoryMiB: 64 } }] },
+      podmanV0: {
+        containers: [{
+          name: "app",
+          image: "localhost/app:1",
+          limits: { memoryMiB: 64 },
+          healthCheck: { command: ["true"], restart: true },
+        }],
+      },
     }),
   );
   await mixed.run("schedule", "run-now", "yearly", "--yes");

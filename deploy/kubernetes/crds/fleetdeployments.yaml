@@ -125,15 +125,19 @@ spec:
                     - containers
                   properties:
                     containers:
-                      description: The containers that each target runs. 1 to 64 items. Must not have two containers with the same name. Ports
-                        cannot be published with networkMode host or none. Secrets must not set a variable that env
-                        sets.
+                      description: The containers that each target runs. 1 to 64 items. Must not have two containers with the same name.
+                        DependsOn must name other containers of the deployment. Ports cannot be published with
+                        networkMode host or none. Secrets must not set a variable that env sets. DeviceEnv must not set
+                        a variable that env sets. Aliases need networkMode deployment. Sysctls cannot be set with
+                        networkMode host.
                       type: array
                       minItems: 1
                       maxItems: 64
                       x-kubernetes-validations:
                         - rule: self.all(a, self.exists_one(b, a.name == b.name))
                           message: must not have two containers with the same name
+                        - rule: self.all(c, !has(c.dependsOn) || c.dependsOn.all(d, d.name != c.name && self.exists(o, o.name == d.name)))
+                          message: dependsOn must name other containers of the deployment
                       items:
                         type: object
                         required:
@@ -144,6 +148,12 @@ spec:
                             message: ports cannot be published with networkMode host or none
                           - rule: "!has(self.secrets) || !has(self.env) || self.secrets.all(s, !has(s.env) || !(s.env in self.env))"
                             message: secrets must not set a variable that env sets
+                          - rule: "!has(self.deviceEnv) || !has(self.env) || self.deviceEnv.all(name, !(name in self.env))"
+                            message: deviceEnv must not set a variable that env sets
+                          - rule: "!has(self.aliases) || size(self.aliases) == 0 || has(self.networkMode) && self.networkMode == 'deployment'"
+                            message: aliases need networkMode deployment
+                          - rule: "!has(self.sysctls) || size(self.sysctls) == 0 || !has(self.networkMode) || self.networkMode != 'host'"
+                            message: sysctls cannot be set with networkMode host
                         properties:
                           name:
                             description: Unique within the deployment. Podman calls the container DEPLOYMENT.NAME. A container name (lower-case
@@ -291,13 +301,15 @@ spec:
                             maxLength: 65
                             pattern: ^[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?$
                           networkMode:
-                            description: The container's network. Default 'private', unless Podman is configured otherwise on the device.
+                            description: The container's network. With 'deployment', containers find each other by name. Default 'private', unless
+                              Podman is configured otherwise on the device.
                             type: string
                             enum:
                               - host
                               - bridge
                               - none
                               - private
+                              - deployment
                           restartPolicy:
                             description: When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.
                             type: string
@@ -390,13 +402,17 @@ spec:
                                 description: Whether the agent restarts the container while it is unhealthy. Default false.
                                 type: boolean
                           secrets:
-                            description: Secrets created on the device with 'podman secret create'. Up to 64 items.
+                            description: Secrets created on the device with 'podman secret create'. Up to 64 items. Must not have both env and
+                              target.
                             type: array
                             maxItems: 64
                             items:
                               type: object
                               required:
                                 - name
+                              x-kubernetes-validations:
+                                - rule: "!has(self.env) || !has(self.target)"
+                                  message: must not have both env and target
                               properties:
                                 name:
                                   description: The secret's name in Podman. The name of a secret (letters, digits and . _ -), up to 63 characters.
@@ -411,6 +427,434 @@ spec:
                                   minLength: 1
                                   maxLength: 256
                                   pattern: ^[A-Za-z_][A-Za-z0-9_.-]*$
+                                target:
+                                  description: The path to mount it at instead. An absolute path without a final slash, . or .. segments, colons and
+                                    commas, up to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                          aliases:
+                            description: "Further names under which the deployment's network finds it, besides its name and hostname. Up to 16
+                              items. Each item: a host name (letters, digits, _ and inner . -), up to 253 characters."
+                            type: array
+                            maxItems: 16
+                            items:
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                              pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
+                          hostname:
+                            description: Its own host name. Defaults to its ID. A host name (letters, digits, _ and inner . -), up to 64 characters.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                            pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
+                          extraHosts:
+                            description: Lines for its /etc/hosts. Up to 32 items.
+                            type: array
+                            maxItems: 32
+                            items:
+                              type: object
+                              required:
+                                - name
+                                - address
+                              properties:
+                                name:
+                                  description: The name to resolve. A host name (letters, digits, _ and inner . -), up to 253 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                  pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
+                                address:
+                                  description: An IP address, or 'host-gateway' for the device. An IP address or host-gateway, up to 45 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 45
+                                  pattern: ^(?:[0-9A-Fa-f.:]+|host-gateway)$
+                          dependsOn:
+                            description: The containers that it waits for before it starts. Up to 16 items.
+                            type: array
+                            maxItems: 16
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - name
+                            items:
+                              type: object
+                              required:
+                                - name
+                              properties:
+                                name:
+                                  description: Another container of the deployment. A container name (lower-case letters, digits and inner hyphens), up to
+                                    63 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                                condition:
+                                  description: "What to wait for: that it runs, passes its health check, or has exited with code 0. Default 'started'."
+                                  type: string
+                                  enum:
+                                    - started
+                                    - healthy
+                                    - completed
+                          files:
+                            description: Configuration files, each mounted at its own target. Up to 128 items. Must have either content or base64.
+                            type: array
+                            maxItems: 128
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - target
+                            items:
+                              type: object
+                              required:
+                                - target
+                              x-kubernetes-validations:
+                                - rule: has(self.content) != has(self.base64)
+                                  message: must have either content or base64
+                              properties:
+                                target:
+                                  description: The file's path in the container. An absolute path without a final slash, . or .. segments, colons and
+                                    commas, up to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                content:
+                                  description: The content, as text. Text, up to 131072 characters.
+                                  type: string
+                                  maxLength: 131072
+                                base64:
+                                  description: The content, if it is not text. Base64 on one line, up to 131072 characters. Must have a length that is a
+                                    multiple of 4.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 131072
+                                  pattern: ^[A-Za-z0-9+/]+={0,2}$
+                                  x-kubernetes-validations:
+                                    - rule: size(self) % 4 == 0
+                                      message: must have a length that is a multiple of 4
+                                mode:
+                                  description: The permissions. Default '0644'. An octal mode in quotes, such as "0644", up to 4 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 4
+                                  pattern: ^[01]?[0-7]{3}$
+                                uid:
+                                  description: The owner in the container. Default 0. From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
+                                gid:
+                                  description: The group in the container. Default 0. From 0 to 65535.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 65535
+                          packedFiles:
+                            description: "Files that would not fit otherwise: a list like 'files', as JSON, compressed with gzip, in base64. Base64
+                              on one line, up to 131072 characters. Must have a length that is a multiple of 4."
+                            type: string
+                            minLength: 1
+                            maxLength: 131072
+                            pattern: ^[A-Za-z0-9+/]+={0,2}$
+                            x-kubernetes-validations:
+                              - rule: size(self) % 4 == 0
+                                message: must have a length that is a multiple of 4
+                          devices:
+                            description: Hardware that root has granted at installation. Up to 32 items.
+                            type: array
+                            maxItems: 32
+                            items:
+                              type: object
+                              required:
+                                - source
+                              properties:
+                                source:
+                                  description: A device node, a link to one, or a folder of them. A path under /dev without a final slash, . or ..
+                                    segments, colons and commas, up to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^\/dev(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                target:
+                                  description: The path in the container. Defaults to the source. An absolute path without a final slash, . or ..
+                                    segments, colons and commas, up to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                          deviceEnv:
+                            description: "Environment variables whose values differ by device. Up to 32 entries. Each key: the name of an
+                              environment variable, up to 256 characters."
+                            type: object
+                            maxProperties: 32
+                            x-kubernetes-validations:
+                              - rule: self.all(key, size(key) <= 256 && key.matches(r'^[A-Za-z_][A-Za-z0-9_.-]*$'))
+                                message: each key must be the name of an environment variable, of at most 256 characters
+                            additionalProperties:
+                              type: object
+                              required:
+                                - from
+                              x-kubernetes-validations:
+                                - rule: "self.from == 'label' ? has(self.label) : !has(self.label) && !has(self.default)"
+                                  message: "must have label with from: label, and neither label nor default with from: id"
+                              properties:
+                                from:
+                                  description: The device's id, or one of its labels.
+                                  type: string
+                                  enum:
+                                    - id
+                                    - label
+                                label:
+                                  description: The label's key. A label key such as site or example.com/site, up to 317 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 317
+                                  pattern: ^(?:[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?\/)?[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$
+                                default:
+                                  description: The value on a device without that label. One line of text, up to 128 characters.
+                                  type: string
+                                  maxLength: 128
+                                  pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                          capabilities:
+                            description: Capabilities, which count only inside the container.
+                            type: object
+                            properties:
+                              add:
+                                description: "Added to Podman's defaults. Up to 40 items. Each item: a capability such as NET_ADMIN, up to 32
+                                  characters."
+                                type: array
+                                maxItems: 40
+                                items:
+                                  description: A capability. A capability such as NET_ADMIN, up to 32 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 32
+                                  enum:
+                                    - AUDIT_CONTROL
+                                    - AUDIT_READ
+                                    - AUDIT_WRITE
+                                    - BLOCK_SUSPEND
+                                    - BPF
+                                    - CHECKPOINT_RESTORE
+                                    - CHOWN
+                                    - DAC_OVERRIDE
+                                    - DAC_READ_SEARCH
+                                    - FOWNER
+                                    - FSETID
+                                    - IPC_LOCK
+                                    - IPC_OWNER
+                                    - KILL
+                                    - LEASE
+                                    - LINUX_IMMUTABLE
+                                    - MAC_ADMIN
+                                    - MAC_OVERRIDE
+                                    - MKNOD
+                                    - NET_ADMIN
+                                    - NET_BIND_SERVICE
+                                    - NET_BROADCAST
+                                    - NET_RAW
+                                    - PERFMON
+                                    - SETFCAP
+                                    - SETGID
+                                    - SETPCAP
+                                    - SETUID
+                                    - SYSLOG
+                                    - SYS_BOOT
+                                    - SYS_CHROOT
+                                    - SYS_MODULE
+                                    - SYS_NICE
+                                    - SYS_PACCT
+                                    - SYS_PTRACE
+                                    - SYS_RAWIO
+                                    - SYS_RESOURCE
+                                    - SYS_TIME
+                                    - SYS_TTY_CONFIG
+                                    - WAKE_ALARM
+                              drop:
+                                description: "Taken from Podman's defaults. Up to 42 items. Each item: a capability such as NET_ADMIN, up to 32
+                                  characters."
+                                type: array
+                                maxItems: 42
+                                items:
+                                  description: A capability. A capability such as NET_ADMIN, up to 32 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 32
+                                  enum:
+                                    - AUDIT_CONTROL
+                                    - AUDIT_READ
+                                    - AUDIT_WRITE
+                                    - BLOCK_SUSPEND
+                                    - BPF
+                                    - CHECKPOINT_RESTORE
+                                    - CHOWN
+                                    - DAC_OVERRIDE
+                                    - DAC_READ_SEARCH
+                                    - FOWNER
+                                    - FSETID
+                                    - IPC_LOCK
+                                    - IPC_OWNER
+                                    - KILL
+                                    - LEASE
+                                    - LINUX_IMMUTABLE
+                                    - MAC_ADMIN
+                                    - MAC_OVERRIDE
+                                    - MKNOD
+                                    - NET_ADMIN
+                                    - NET_BIND_SERVICE
+                                    - NET_BROADCAST
+                                    - NET_RAW
+                                    - PERFMON
+                                    - SETFCAP
+                                    - SETGID
+                                    - SETPCAP
+                                    - SETUID
+                                    - SYSLOG
+                                    - SYS_BOOT
+                                    - SYS_CHROOT
+                                    - SYS_MODULE
+                                    - SYS_NICE
+                                    - SYS_PACCT
+                                    - SYS_PTRACE
+                                    - SYS_RAWIO
+                                    - SYS_RESOURCE
+                                    - SYS_TIME
+                                    - SYS_TTY_CONFIG
+                                    - WAKE_ALARM
+                                    - SYS_ADMIN
+                                    - ALL
+                          sysctls:
+                            description: "Settings of the container's own network. Up to 32 entries. Each key: a sysctl that begins with net., up to
+                              128 characters. Each value: one line of text, up to 128 characters."
+                            type: object
+                            maxProperties: 32
+                            x-kubernetes-validations:
+                              - rule: self.all(key, size(key) <= 128 && key.matches(r'^net(?:\.[\w-]+)+$'))
+                                message: each key must be a sysctl that begins with net., of at most 128 characters
+                            additionalProperties:
+                              type: string
+                              maxLength: 128
+                              pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
+                          tmpfs:
+                            description: Folders in memory, each at its own target. Up to 32 items.
+                            type: array
+                            maxItems: 32
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - target
+                            items:
+                              type: object
+                              required:
+                                - target
+                              properties:
+                                target:
+                                  description: The path in the container. An absolute path without a final slash, . or .. segments, colons and commas, up
+                                    to 1024 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 1024
+                                  pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
+                                sizeMiB:
+                                  description: The most that it holds, in MiB. Defaults to half of the device's memory. From 1 to 1048576.
+                                  type: integer
+                                  format: int64
+                                  minimum: 1
+                                  maximum: 1048576
+                                mode:
+                                  description: The permissions of its root. Defaults to those in the image. An octal mode in quotes, such as "0644", up to
+                                    4 characters.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 4
+                                  pattern: ^[01]?[0-7]{3}$
+                          shmSizeMiB:
+                            description: The size of /dev/shm, in MiB. Default 64. From 1 to 1048576.
+                            type: integer
+                            format: int64
+                            minimum: 1
+                            maximum: 1048576
+                          readOnlyRoot:
+                            description: Whether the image's files are read-only. Default false.
+                            type: boolean
+                          noNewPrivileges:
+                            description: Whether setuid programs gain nothing. Default false.
+                            type: boolean
+                          ulimits:
+                            description: Resource limits of its processes. Up to 16 items. Soft must not exceed hard.
+                            type: array
+                            maxItems: 16
+                            x-kubernetes-list-type: map
+                            x-kubernetes-list-map-keys:
+                              - name
+                            items:
+                              type: object
+                              required:
+                                - name
+                                - soft
+                                - hard
+                              x-kubernetes-validations:
+                                - rule: self.soft <= self.hard
+                                  message: soft must not exceed hard
+                              properties:
+                                name:
+                                  description: The resource.
+                                  type: string
+                                  enum:
+                                    - as
+                                    - core
+                                    - cpu
+                                    - data
+                                    - fsize
+                                    - locks
+                                    - memlock
+                                    - msgqueue
+                                    - nice
+                                    - nofile
+                                    - nproc
+                                    - rss
+                                    - rtprio
+                                    - rttime
+                                    - sigpending
+                                    - stack
+                                soft:
+                                  description: The limit in force.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                                hard:
+                                  description: How far the program may raise it. At most the hard limit of Podman's user.
+                                  type: integer
+                                  format: int64
+                                  minimum: 0
+                                  maximum: 9007199254740991
+                          workingDir:
+                            description: The folder that it starts in. Defaults to the image's. An absolute path without colons, commas and control
+                              characters, up to 1024 characters. Must not contain . or .. segments.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                            pattern: ^\/[^\x{0000}-\x{001f}\x{007f}:,]*$
+                            x-kubernetes-validations:
+                              - rule: "!self.matches('/[.][.]?(/|$)')"
+                                message: must not contain . or .. segments
+                          stopSignal:
+                            description: The signal that stops it. Defaults to the image's, or SIGTERM.
+                            type: string
+                            enum:
+                              - SIGHUP
+                              - SIGINT
+                              - SIGQUIT
+                              - SIGKILL
+                              - SIGUSR1
+                              - SIGUSR2
+                              - SIGTERM
+                              - SIGWINCH
+                              - SIGPWR
+                              - SIGRTMIN+3
                 revision:
                   description: Raise it to start the rollout over. By default 1. At least 1.
                   type: integer

@@ -1,0 +1,40 @@
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { packFiles } from "../../lib/packed_files.ts";
+import { workload } from "./deployment_documents.ts";
+
+/** A container with every member of entry schema 4. It depends on one named `metrics`. */
+export const STACK_CONTAINER: WorkloadContainer = {
+  name: "broker",
+  image: "registry.example/broker:2",
+  networkMode: "deployment",
+  secrets: [{ name: "password", target: "/etc/broker/password" }],
+  aliases: ["mqtt", "Home_Broker.local"],
+  hostname: "broker-1",
+  extraHosts: [{ name: "device", address: "host-gateway" }, { name: "plc", address: "192.0.2.7" }],
+  dependsOn: [{ name: "metrics", condition: "started" }],
+  files: [
+    { target: "/etc/broker/broker.conf", content: "listener 1883\n" },
+    { target: "/etc/broker/.key", base64: "AAEC/w==", mode: "0600", uid: 1883, gid: 1883 },
+  ],
+  packedFiles: packFiles([{ target: "/etc/broker/acl", content: "topic #\n" }]),
+  devices: [{ source: "/dev/serial/by-id/usb-Radio_1.0-if00", target: "/dev/ttyACM0" }, { source: "/dev/bus/usb" }],
+  deviceEnv: { SITE: { from: "label", label: "example.com/site", default: "none" } },
+  capabilities: { add: ["NET_ADMIN"], drop: ["ALL"] },
+  sysctls: { "net.ipv4.ip_forward": "1" },
+  tmpfs: [{ target: "/cache", sizeMiB: 8, mode: "1777" }],
+  shmSizeMiB: 16,
+  readOnlyRoot: true,
+  noNewPrivileges: true,
+  ulimits: [{ name: "nofile", soft: 512, hard: 1_024 }],
+  workingDir: "/etc/broker",
+  stopSignal: "SIGINT",
+};
+
+/** A workload with every member of every entry schema. */
+export const WHOLE_WORKLOAD = { containers: [...workload.containers, STACK_CONTAINER] };
+
+/** The optional members of that workload, below `path`, that a rule asks for. */
+export function neededByRule(path: string): string[] {
+  const members = ["networkMode", "files[].content", "files[].base64", "deviceEnv.SITE.label"];
+  return members.map((member) => `${path}containers[].${member}`);
+}
