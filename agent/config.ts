@@ -108,6 +108,8 @@ const agentConfigShape = object({
   root: optional(absolutePath),
   /** Disabled by default; deployments then fail with `PodmanDisabled`. */
   podman: optional(podman),
+  /** Whether `fleetctl logs` may read this device. Enabled by default. */
+  logs: optional(object({ enabled: flag })),
   logLevel: optional(oneOf(LOG_LEVELS)),
   bounds: optional(boundsDecoder(DEFAULT_BOUNDS)),
 });
@@ -130,6 +132,7 @@ export interface AgentConfig {
   readonly paths: ManagedPaths;
   /** Null when the agent manages no workloads. */
   readonly podman: PodmanSettings | null;
+  readonly logs: { readonly enabled: boolean };
   readonly logLevel: (typeof LOG_LEVELS)[number];
   readonly bounds: AgentBounds;
 }
@@ -155,6 +158,7 @@ export const agentConfig: Decoder<AgentConfig> = refined(withOneLogin, (value) =
       unusedImages: value.podman.unusedImages ?? UNUSED_IMAGES_KEPT,
     }
     : null,
+  logs: value.logs ?? { enabled: true },
   logLevel: value.logLevel ?? "info",
   bounds: { ...DEFAULT_BOUNDS, ...value.bounds },
 }));

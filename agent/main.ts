@@ -26,6 +26,8 @@ import { selfTestRun } from "./lifecycle/self_test_run.ts";
 import type { AgentPorts } from "./lifecycle/session.ts";
 import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
+import { deviceLogs } from "./logs/device_logs.ts";
+import type { LastWords } from "./logs/last_words.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
@@ -74,9 +76,13 @@ function updaterOf({ paths }: AgentConfig, agentVersion?: string): UpdaterClient
   );
 }
 
-function engineOf({ podman }: AgentConfig): ContainerEngine | null {
-  if (podman === null) return null;
-  return new PodmanEngine(podman.socket ?? `/run/user/${Deno.uid()}/podman/podman.sock`, podman);
+function podmanSocket({ podman }: AgentConfig): string | null {
+  return podman && (podman.socket ?? `/run/user/${Deno.uid()}/podman/podman.sock`);
+}
+
+function engineOf(config: AgentConfig, lastWords?: LastWords): ContainerEngine | null {
+  const socket = podmanSocket(config);
+  return socket === null ? null : new PodmanEngine(socket, { ...config.podman, lastWords });
 }
 
 function startsFrom(text: string | undefined): number | undefined {
@@ -126,7 +132,11 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     }
     throw error;
   }
-  const log = createLogger({ level: config.logLevel, fields: { program: "fleet-agent" } });
+  const { log, ...logs } = deviceLogs(config, podmanSocket(config), {
+    clock: systemClock,
+    fileSystem: osFileSystem,
+    log: createLogger({ level: config.logLevel, fields: { program: "fleet-agent" } }),
+  });
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const ports: AgentPorts = {
     clock: systemClock,
@@ -135,7 +145,8 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     connect: connector(config, "fleet-agent", tokens),
     tokens,
     client: updaterOf(config, facts.version),
-    engine: engineOf(config),
+    engine: engineOf(config, logs.lastWords),
+    logs: logs.service,
     lock: acquireLock,
     fileSystem: osFileSystem,
     random: Math.random,

@@ -86,6 +86,7 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
   updater: optional(object({ version, capabilities, packageProblem: optional(detail) })),
   workloads: optional(workloadSupport),
   binarySha256: optional(sha256Hex),
+  logs: optional(flag),
   hold: optional(deviceHold),
   step: oneOf(READINESS_STEPS),
   blocked: optional(detail),
@@ -108,6 +109,8 @@ export type DeviceInfo = {
   readonly workloads?: WorkloadSupport;
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   readonly binarySha256?: string;
+  /** Whether the agent answers requests for logs; absent for older agents, which do not. */
+  readonly logs?: boolean;
   /** The updater's hold, while it is in force. */
   readonly hold?: DeviceHold;
   /** The agent's current startup step; `ready` after READY. */

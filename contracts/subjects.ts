@@ -91,6 +91,27 @@ export function noticeSubject(bucket: BucketName, key: string): string {
 }
 
 /**
+ * Subject on which a device takes requests for its logs. Like a notice, it needs no permission or import of its own.
+ *
+ * @param deviceId A validated device id
+ */
+export function logsSubject(deviceId: string): string {
+  return `${deliveryPrefix(deviceId)}.logs`;
+}
+
+/**
+ * Prefix of the reply subjects of requests to a device. One random token follows it.
+ *
+ * @param deviceId A validated device id
+ */
+export function answerPrefix(deviceId: string): string {
+  return `fleet.answer.${deviceId}`;
+}
+
+/** Subject that the buckets' account answers if devices can publish below {@link answerPrefix}, as earlier ones cannot. */
+export const ANSWERS_PROBE_SUBJECT = "fleet.probe.answers";
+
+/**
  * Prefix of a device's consumer names. The suffix must be random: permissions cannot match part of a name, so only an
  * unguessable name keeps other devices out.
  *
@@ -152,7 +173,7 @@ function bucketGrants(device: string): BucketGrant[] {
  */
 export function devicePermissions(deviceId: string): SubjectPermissions {
   const device = deviceIdFormat(deviceId, "deviceId");
-  const publish = [USER_INFO_SUBJECT];
+  const publish = [USER_INFO_SUBJECT, `${answerPrefix(device)}.*`];
   for (const { bucket, keys, watch, write } of bucketGrants(device)) {
     const stream = streamName(bucket);
     const subject = keySubject(bucket, keys);
@@ -190,7 +211,7 @@ export interface DeviceAccount {
  * renaming import would work too, but nats-server 2.10 panics when a device uses such an import as its reply subject.
  */
 export function deviceAccount(): DeviceAccount {
-  const services: string[] = [];
+  const services = [`${answerPrefix("*")}.*`];
   for (const { bucket, keys, watch, write } of bucketGrants("*")) {
     const stream = streamName(bucket);
     const subject = keySubject(bucket, keys);
@@ -201,6 +222,6 @@ export function deviceAccount(): DeviceAccount {
   return {
     services,
     streams: [`${DELIVERY_PREFIX}.>`],
-    mappings: { [`${DEVICE_API_PREFIX}.>`]: `${API_PREFIX}.>` },
+    mappings: { [`${DEVICE_API_PREFIX}.>`]: `${API_PREFIX}.>`, [ANSWERS_PROBE_SUBJECT]: USER_INFO_SUBJECT },
   };
 }

@@ -163,12 +163,14 @@ Deno.test({
     }
     for (const service of services) {
       assert(
-        /^\$KV\.|^\$JS\.FC\.|^\$JS\.fleet\.API\.(DIRECT\.GET|CONSUMER\.CREATE)\.KV_[a-z-]+\./.test(service),
+        /^fleet\.answer\.|^\$KV\.|^\$JS\.FC\.|^\$JS\.fleet\.API\.(DIRECT\.GET|CONSUMER\.CREATE)\.KV_[a-z-]+\./.test(
+          service,
+        ),
         service,
       );
       assert(!/intent|desired-state|resources|task/.test(service) || !service.startsWith("$KV."), service);
     }
     assertEquals(streams, ["fleet.deliver.>"]);
-    assertEquals(mappings, { "$JS.fleet.API.>": "$JS.API.>" });
+    assertEquals(mappings, { "$JS.fleet.API.>": "$JS.API.>", "fleet.probe.answers": USER_INFO_SUBJECT });
   },
 });

@@ -38,7 +38,10 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.usage, "invalid command line or configuration"],
   [EXIT.notFound, "resource not found"],
   [EXIT.conflict, "conflict with a concurrent change, or with an existing name, version or tag; nothing to undo"],
-  [EXIT.unreachable, "NATS, Kubernetes or a registry is unreachable, or the fleet's buckets do not exist yet"],
+  [
+    EXIT.unreachable,
+    "NATS, Kubernetes, a registry or a device is unreachable, or the fleet's buckets do not exist yet",
+  ],
   [EXIT.refused, "login refused or permission denied"],
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
   [EXIT.artifactRefused, "a device would reject the artifact"],
@@ -61,6 +64,8 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   E_STATE: [EXIT.conflict],
   E_ZITADEL_UNREACHABLE: [EXIT.unreachable],
   E_ZITADEL_LOGIN: [EXIT.refused, "the token's user needs the manager role Org User Manager"],
+  E_DEVICE_OFFLINE: [EXIT.unreachable],
+  E_LOGS_OFF: [EXIT.refused],
   E_MANIFEST: [EXIT.badDocument],
   E_OUTPUT_CLOSED: [EXIT.outputClosed],
   E_STORE_MALFORMED: [

@@ -22,6 +22,7 @@ import { addDevice } from "./commands/device.ts";
 import { addExplain } from "./commands/explain.ts";
 import { addGet } from "./commands/get.ts";
 import { addLabel } from "./commands/label.ts";
+import { addLogs } from "./commands/logs.ts";
 import { addNats } from "./commands/nats.ts";
 import { addExport, addImport } from "./commands/move.ts";
 import { addRelease } from "./commands/release.ts";
@@ -43,6 +44,7 @@ const COMMANDS = {
     (root: Command, runner: CommandRunner) => addDashboard(root, runner, runFleetctl),
     addGet,
     addDescribe,
+    addLogs,
     addWatch,
     addWait,
   ],

@@ -87,13 +87,13 @@ export class CommandRunner {
   }
 
   /** Runs a command on the server itself, whose buckets may not exist. */
-  onServer(command: (core: BusCore) => Promise<void>): Promise<void> {
+  onServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
     return this.interruptible(async () => {
       this.settings = await this.world.resolveConnection(this.#flags());
       const bus = await openBus(this.settings);
       try {
         if (bus.loginInClear) await note(this.world.terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);
-        await command(bus.core);
+        await command(bus.core, this.settings);
       } finally {
         await bus.close();
       }

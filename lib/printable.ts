@@ -29,6 +29,14 @@ export function printable(text: string): string {
   return withControlsEscaped(withoutUrlSecrets(text));
 }
 
+// deno-lint-ignore no-control-regex -- it matches escape sequences
+const COLOUR_REGEXP = /\u001b\[[\d;]{0,32}m/g;
+
+/** Like {@link printable}, for a program's output: its colours are dropped, and its tabs stay. */
+export function printableLogLine(text: string): string {
+  return text.replace(COLOUR_REGEXP, "").split("\t").map(printable).join("\t");
+}
+
 /** Hides nothing, so it suits output that a program reads back. */
 export function withControlsEscaped(text: string): string {
   return text.replace(UNPRINTABLE_REGEXP, escaped);

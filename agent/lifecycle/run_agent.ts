@@ -88,6 +88,8 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
       onVisible: (started) => {
         visible = started;
         loops.start(started.heartbeats);
+        // Before READY, since the log says why a start is stuck.
+        loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
       },
       onPodmanWait: ({ upgrades }) => loops.start(upgrades),
     }, signal).catch((error) => failed(reporter, signal, error, visible));

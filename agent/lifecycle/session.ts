@@ -14,6 +14,7 @@ import { digestFile } from "../../lib/durable/sha256_stream.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Notifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
+import type { LogService } from "../logs/log_service.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
@@ -49,6 +50,8 @@ export interface AgentPorts {
   readonly client: UpdaterClient;
   /** Null when the agent manages no workloads. */
   readonly engine: ContainerEngine | null;
+  /** Absent if the device serves no logs. */
+  readonly logs?: Pick<LogService, "serve"> | undefined;
   /** Takes the single-agent lock without waiting; null if another process holds it. */
   readonly lock: (path: string) => Promise<ProcessLock | null>;
   readonly fileSystem: FileSystem;
@@ -112,8 +115,15 @@ export class Session {
     this.#outage = new OutageReporter(log, (text) => {
       if (this.gate.isOpen) void ports.notifier.notify({ status: text });
     });
+    const servesLogs = ports.logs !== undefined;
     const runsContainers = ports.engine !== null;
-    this.#deviceInfo = new DeviceInfoPublisher({ ...common, facts, runsContainers, bucket: buckets.deviceInfo });
+    this.#deviceInfo = new DeviceInfoPublisher({
+      ...common,
+      facts,
+      runsContainers,
+      servesLogs,
+      bucket: buckets.deviceInfo,
+    });
     this.#clockSkew = new ClockSkew(common);
     this.heartbeats = this.#heartbeatLoop();
 

@@ -36,7 +36,7 @@ import {
   syncStorage,
 } from "./podman_storage.ts";
 import type { AnonymousVolume, ContainerDetails, ContainerEngine, ContainerSpec, EngineContainer } from "./port.ts";
-import { engineReference, specGenerator } from "./spec_generator.ts";
+import { engineReference, type LogSettings, specGenerator } from "./spec_generator.ts";
 
 /** Timeout for an image pull, in ms: 500 MB at 1 Mbit/s takes over an hour, and Podman restarts interrupted layers. */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
@@ -57,6 +57,8 @@ interface PodmanEngineOptions {
   readonly logMaxBytes?: number;
   /** Registry logins, as written by `podman login --authfile`. */
   readonly registryAuthFile?: string | undefined;
+  /** Told of a container before its removal. If set, new containers log to a file, which a system user can read. */
+  readonly lastWords?: { save(id: string): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
   readonly machineRoot?: string;
   /** Shorter timeouts, for tests. */
@@ -67,9 +69,10 @@ interface PodmanEngineOptions {
 export class PodmanEngine implements ContainerEngine {
   readonly #http: PodmanHttp;
   readonly #pullTimeoutMs: number;
-  readonly #logMaxBytes: number;
+  readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
+  readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
   /** By container ID: its restart count, and the state in which it was read. */
@@ -79,7 +82,9 @@ export class PodmanEngine implements ContainerEngine {
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#http = new PodmanHttp(socketPath, options.requestTimeoutMs);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
-    this.#logMaxBytes = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
+    this.#lastWords = options.lastWords;
+    const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
+    this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
   }
@@ -302,7 +307,7 @@ export class PodmanEngine implements ContainerEngine {
       what,
       method: "POST",
       path: "/libpod/containers/create",
-      body: specGenerator(spec, this.#logMaxBytes, Object.keys(image?.Config?.Volumes ?? {})),
+      body: specGenerator(spec, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {})),
     } as const;
     const { Id } = this.#decoded(what, object({ Id: anyString }), await this.#ask(request, [201]));
     this.#unstarted.add(Id);
@@ -340,6 +345,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async remove(id: string, withVolumes = false): Promise<void> {
+    await this.#lastWords?.save(id);
     this.#unstarted.delete(id);
     this.#restarts.delete(id);
     const query = { force: "false", volumes: String(withVolumes), ignore: "true" };

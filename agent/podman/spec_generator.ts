@@ -22,13 +22,17 @@ export function mountedVolumes(spec: ContainerSpec, declared: readonly string[])
   return (spec.inheritedVolumes ?? []).filter(({ target }) => free.has(clean(target)));
 }
 
-/**
- * @param logMaxBytes Size limit of the log file; journald has its own limits
- * @param declared The paths of the image's `VOLUME`s
- */
+export interface LogSettings {
+  /** Limit of the log file, in bytes; journald has its own limits. */
+  readonly size: number;
+  /** Default: Podman's, which is journald under systemd. */
+  readonly driver?: "k8s-file";
+}
+
+/** @param declared The paths of the image's `VOLUME`s */
 export function specGenerator(
   spec: ContainerSpec,
-  logMaxBytes: number,
+  log: LogSettings,
   declared: readonly string[] = [],
 ): Record<string, unknown> {
   const binds = spec.volumes.filter(({ type }) => type === "bind");
@@ -46,7 +50,7 @@ export function specGenerator(
     env: spec.env,
     restart_policy: spec.restartPolicy,
     stop_timeout: spec.stopTimeoutS,
-    log_configuration: { size: logMaxBytes },
+    log_configuration: log,
     ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
     ...(spec.networkMode === undefined ? {} : { netns: { nsmode: spec.networkMode } }),
     ...limitsOf(spec),

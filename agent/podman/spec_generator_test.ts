@@ -11,7 +11,7 @@ function generated(index: number): Record<string, unknown> {
   if (container === undefined) throw new Error("no such container");
   const { labels: _, ...rest } = specGenerator(
     containerSpec(container, ownerOf(entryOf(1, containers), container), "n"),
-    65_536,
+    { size: 65_536 },
   );
   return rest;
 }

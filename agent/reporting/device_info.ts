@@ -97,6 +97,7 @@ interface DeviceInfoOptions {
   readonly facts: DeviceFacts;
   readonly runsContainers: boolean;
   readonly bucket: KvBucket;
+  readonly servesLogs?: boolean;
   readonly clock: Clock;
   readonly rereadMs: number;
 }
@@ -150,6 +151,7 @@ export class DeviceInfoPublisher {
       workloads: { enabled: runsContainers, schema: DESIRED_ENTRY_SCHEMA_NEWEST },
       step,
       ...defined({ updater, binarySha256, blocked, hold }),
+      logs: this.#options.servesLogs ?? false,
       bootId: facts.bootId,
       startedAt: this.#startedAt,
       updatedAt,

@@ -9,7 +9,8 @@ import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { BusCore } from "./bus_core.ts";
 import { busError } from "./bus_error.ts";
 import { NatsBucket } from "./kv_bucket.ts";
-import type { Bus, BusStatus, KvBucket } from "./port.ts";
+import type { Bus, BusStatus, KvBucket, Service } from "./port.ts";
+import { serveRequests } from "./serve_requests.ts";
 
 /** Buckets in which a device may read the keys below its id, but not the id itself. */
 const MANY_KEYS: ReadonlySet<BucketName> = new Set([
@@ -67,6 +68,10 @@ export class NatsBus implements Bus {
 
   async clockSkewMs(): Promise<number | null> {
     return await measureClockSkewMs(this.core);
+  }
+
+  serve(service: Service, signal: AbortSignal): Promise<void> {
+    return serveRequests(this, service, signal);
   }
 
   async close(): Promise<void> {

@@ -93,6 +93,25 @@ export type BusStatus =
   /** The client closed the connection for good, which an outage never causes. The program must start over. */
   | { readonly kind: "closed" };
 
+export interface IncomingRequest {
+  readonly data: Uint8Array;
+  /** The reply subject; empty if there is none. */
+  readonly reply: string;
+  /** Empty if there is no such header. */
+  header(name: string): string;
+  /** Does nothing while disconnected. */
+  respond(data: Uint8Array): void;
+}
+
+export interface Service {
+  readonly subject: string;
+  /** Each request goes to one member of this queue group. */
+  readonly queue?: string;
+  /** Must not throw. */
+  readonly onRequest: (request: IncomingRequest) => void;
+  readonly onSubscribed?: () => void;
+}
+
 /** A connection that reconnects forever. */
 export interface Bus {
   /** Binds a bucket. @throws `E_BUS_NO_BUCKET` when it does not exist or may not be read */
@@ -106,6 +125,8 @@ export interface Bus {
   flush(timeoutMs: number): Promise<void>;
   /** The local clock minus the server's, measured by a round trip; null if the server cannot be asked. */
   clockSkewMs(): Promise<number | null>;
+  /** Passes on requests until the signal aborts, as `serveRequests` does. Absent if no real server is behind the bus. */
+  serve?(service: Service, signal: AbortSignal): Promise<void>;
   /** Ends subscriptions and closes; idempotent, bounded by the request timeout. */
   close(): Promise<void>;
 }

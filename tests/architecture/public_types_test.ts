@@ -24,6 +24,9 @@ const ADDED_EXPORTS: readonly string[] = [
   "Cohort",
   "DeviceValues",
   "WaveStatus",
+  "logsSubject",
+  "answerPrefix",
+  "ANSWERS_PROBE_SUBJECT",
   "HISTORY_DEAD_MAX",
   "SERVER_MOVE_KEY",
 ];

@@ -32,6 +32,7 @@ import {
   tickRecord,
 } from "../../contracts/history.ts";
 import { BUCKET_HEADERS_MAX_BYTES } from "../../contracts/limits.ts";
+import { logAnswer, logRequest } from "../../contracts/logs.ts";
 import { podmanV0 } from "../../contracts/podman_workload.ts";
 import { READINESS_STEPS } from "../../contracts/readiness.ts";
 import { storedMetadata } from "../../contracts/resource.ts";
@@ -72,6 +73,8 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   deviceSpec,
   fleetDeploymentSpec,
   heartbeat,
+  logAnswer,
+  logRequest,
   podmanV0,
   failureReasons,
   progressCurve,

@@ -1,0 +1,53 @@
+/**
+ * The agent's own recent lines. They are kept in memory, because its account may not read the journal.
+ *
+ * @module
+ */
+import { LOG_ANSWER_MAX_BYTES, LOG_LINES_MAX, type LogLine } from "../../contracts/logs.ts";
+import type { Clock } from "../../lib/deadline.ts";
+import { createLogger, type Logger, type LogLevel } from "../../lib/log.ts";
+import { NewestLines } from "./newest_lines.ts";
+
+export class AgentLines {
+  readonly #kept = new NewestLines(LOG_LINES_MAX, LOG_ANSWER_MAX_BYTES);
+  readonly #clock: Clock;
+  #lastUs = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get lines(): LogLine[] {
+    return this.#kept.lines;
+  }
+
+  /** A logger that writes to `log`, and keeps the lines from `level` up. */
+  recording(log: Logger, level: LogLevel): Logger {
+    const sink = (line: string) => {
+      // The clock has no microseconds. A count in their place lets a cursor tell the lines of one millisecond apart.
+      const nowUs = 1_000 * this.#clock.nowMs();
+      const atUs = nowUs <= this.#lastUs && this.#lastUs < nowUs + 1_000 ? this.#lastUs + 1 : nowUs;
+      this.#lastUs = atUs;
+      this.#kept.add({ atUs, text: line.replace(/^\S+ /, "") });
+    };
+    return both(log, createLogger({ sink, level, format: "human" }));
+  }
+}
+
+function both(first: Logger, second: Logger): Logger {
+  const at = (level: LogLevel): Logger[LogLevel] => (...line) => {
+    first[level](...line);
+    second[level](...line);
+  };
+  return {
+    debug: at("debug"),
+    info: at("info"),
+    warn: at("warn"),
+    error: at("error"),
+    child: (fields) => both(first.child(fields), second.child(fields)),
+    state(...state) {
+      first.state(...state);
+      second.state(...state);
+    },
+  };
+}

@@ -1,0 +1,39 @@
+/**
+ * Wires together what serves a device's logs.
+ *
+ * @module
+ */
+import type { Clock } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { AgentConfig } from "../config.ts";
+import { AgentLines } from "./agent_lines.ts";
+import { PodmanOutput } from "./container_output.ts";
+import { LastWords } from "./last_words.ts";
+import { LogService } from "./log_service.ts";
+
+interface DeviceLogs {
+  /** The logger that the agent must use. */
+  readonly log: Logger;
+  readonly service?: LogService;
+  /** Must be told of each container before it is removed. */
+  readonly lastWords?: LastWords;
+}
+
+/** @param socket Podman's; null when the agent manages no workloads */
+export function deviceLogs(
+  { deviceId, logLevel, logs, paths }: AgentConfig,
+  socket: string | null,
+  ports: { readonly clock: Clock; readonly fileSystem: FileSystem; readonly log: Logger },
+): DeviceLogs {
+  if (!logs.enabled) return { log: ports.log };
+  const { clock, fileSystem } = ports;
+  const agent = new AgentLines(clock);
+  const log = agent.recording(ports.log, logLevel);
+  const common = { deviceId, agent, clock, log };
+  if (socket === null) return { log, service: new LogService({ ...common, containers: null }) };
+  const output = new PodmanOutput({ socket, deviceId, fileSystem });
+  const directory = `${paths.agentStateDirectory}/last-words`;
+  const lastWords = new LastWords({ directory, output, fileSystem, clock, log });
+  return { log, lastWords, service: new LogService({ ...common, containers: { output, lastWords } }) };
+}

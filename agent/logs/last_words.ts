@@ -1,0 +1,98 @@
+/**
+ * Keeps the last lines of removed containers on the disk, since Podman removes a log with its container.
+ *
+ * Each container name has one file, `SEQUENCE-DIGEST.json`. The sequence says which is the oldest without a clock, and
+ * the name itself could be too long for a file.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { decodeBytes, type Decoded, list, object } from "../../contracts/codec.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
+import { errorText } from "../../contracts/errors.ts";
+import { detail } from "../../contracts/formats.ts";
+import { type ContainerPath, LOG_ANSWER_MAX_BYTES, logLine } from "../../contracts/logs.ts";
+import { type Clock, withDeadline } from "../../lib/deadline.ts";
+import type { FileSystem } from "../../lib/durable/file_system.ts";
+import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
+import type { Logger } from "../../lib/log.ts";
+import type { ContainerOutput } from "./container_output.ts";
+import { NewestLines } from "./newest_lines.ts";
+
+const SAVED_LINES_MAX = 200;
+const SAVED_MAX_BYTES = 32 * 1_024;
+/** Containers whose lines are kept: 2 MiB in all. */
+const SAVED_CONTAINERS_MAX = 64;
+/** How long saving may delay a removal, in ms. A rollback waits for it. */
+const SAVE_TIMEOUT_MS = 2_000;
+
+const savedLines = object({ origin: detail, lines: list(logLine, SAVED_LINES_MAX) });
+
+interface LastWordsOptions {
+  readonly directory: string;
+  readonly output: ContainerOutput;
+  readonly fileSystem: FileSystem;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class LastWords {
+  readonly #options: LastWordsOptions;
+
+  constructor(options: LastWordsOptions) {
+    this.#options = options;
+  }
+
+  /** Saves the lines of a container that is about to be removed. Never fails: a full disk must not stop a rollback. */
+  async save(id: string): Promise<void> {
+    const { clock, log } = this.#options;
+    try {
+      await withDeadline(SAVE_TIMEOUT_MS, "save the lines", (signal) => this.#save(id, signal), { clock });
+    } catch (error) {
+      log.warn("cannot keep a container's last lines", { id: id.slice(0, 12), error: errorText(error) });
+    }
+  }
+
+  /** Null if none are kept. @throws {FleetError} `E_FS_*`, `E_DECODE` */
+  async read(container: ContainerPath): Promise<Decoded<typeof savedLines> | null> {
+    const { directory, fileSystem } = this.#options;
+    const name = (await this.#files()).findLast((file) => file.endsWith(suffixOf(container)));
+    const bytes = name === undefined ? null : await fileSystem.readFile(`${directory}/${name}`, LOG_ANSWER_MAX_BYTES);
+    return bytes && decodeBytes(savedLines, bytes, LOG_ANSWER_MAX_BYTES);
+  }
+
+  async #save(id: string, signal: AbortSignal): Promise<void> {
+    const { clock, output } = this.#options;
+    const container = await output.open(id, signal);
+    if (!container?.hasRun) return;
+    const { exitCode, owner, usesJournal } = container;
+    const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
+    await container.read(SAVED_LINES_MAX, 0, (line) => newest.add(line))
+      .catch((error) => usesJournal ? undefined : Promise.reject(error));
+    const origin = `generation ${owner.generation}, which exited with code ${exitCode} and was removed at ` +
+      new Date(clock.nowMs()).toISOString() + (usesJournal ? "; it logged to the device's journal" : "");
+    await this.#write({ deployment: owner.deployment, name: owner.container }, { origin, lines: newest.lines });
+  }
+
+  async #write(container: ContainerPath, saved: Decoded<typeof savedLines>): Promise<void> {
+    const { directory, fileSystem } = this.#options;
+    await fileSystem.makeDirectory(directory, 0o700);
+    await removeStaleTemps(fileSystem, directory);
+    const files = await this.#files();
+    const suffix = suffixOf(container);
+    const path = `${directory}/${parseInt(files.at(-1) ?? "0") + 1}${suffix}`;
+    await replaceFile(fileSystem, path, Buffer.from(JSON.stringify(saved)), { mode: 0o600 });
+    const staying = files.filter((file) => !file.endsWith(suffix)).slice(1 - SAVED_CONTAINERS_MAX);
+    for (const file of files) if (!staying.includes(file)) await fileSystem.remove(`${directory}/${file}`);
+  }
+
+  /** Oldest first. */
+  async #files(): Promise<string[]> {
+    const names = await this.#options.fileSystem.list(this.#options.directory);
+    return names.filter((name) => /^\d+-\w+\.json$/.test(name)).sort((one, other) => parseInt(one) - parseInt(other));
+  }
+}
+
+function suffixOf({ deployment, name }: ContainerPath): string {
+  return `-${sha256Hex(`${deployment}/${name}`)}.json`;
+}

@@ -1,0 +1,150 @@
+/**
+ * Answers requests for logs. Between requests it does nothing, and it remembers nothing about whoever follows a log.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { decodeBytes } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
+import { bounded } from "../../contracts/formats.ts";
+import {
+  type ContainerPath,
+  LOG_ANSWER_MAX_BYTES,
+  LOG_REQUEST_MAX_BYTES,
+  type LogAnswer,
+  type LogLine,
+  type LogRequest,
+  logRequest,
+  LOGS_SCHEMA,
+} from "../../contracts/logs.ts";
+import { answerPrefix, logsSubject } from "../../contracts/subjects.ts";
+import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";
+import { type Clock, withDeadline } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { podmanName, successorName } from "../workloads/container_labels.ts";
+import type { AgentLines } from "./agent_lines.ts";
+import type { ContainerOutput, OwnContainer } from "./container_output.ts";
+import type { LastWords } from "./last_words.ts";
+import { NewestLines } from "./newest_lines.ts";
+
+/** How long one request may take, in ms: less than `fleetctl` waits. */
+const READ_TIMEOUT_MS = 10_000;
+/** Requests that are taken at a time. They are answered one by one, to spare a small device. */
+const REQUESTS_MAX = 8;
+/** What the lines of an answer may take, in bytes. The rest is for its other members. */
+const LINES_MAX_BYTES = LOG_ANSWER_MAX_BYTES - 1_024;
+
+interface LogServiceOptions {
+  readonly deviceId: string;
+  readonly agent: Pick<AgentLines, "lines">;
+  /** Null when the agent manages no workloads. */
+  readonly containers: { readonly output: ContainerOutput; readonly lastWords: Pick<LastWords, "read"> } | null;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class LogService {
+  readonly #options: LogServiceOptions;
+  #queue = Promise.resolve();
+  #queued = 0;
+
+  constructor(options: LogServiceOptions) {
+    this.#options = options;
+  }
+
+  /** Serves until the signal aborts. Never fails, because a device works without it. */
+  async serve(bus: Pick<Bus, "serve">, signal: AbortSignal): Promise<void> {
+    const { deviceId, log } = this.#options;
+    const onRequest = (request: IncomingRequest) => this.#take(request, signal);
+    await bus.serve?.({ subject: logsSubject(deviceId), onRequest }, signal)
+      .catch((error) => log.warn("cannot serve logs", { error: errorText(error) }));
+    await this.#queue;
+  }
+
+  #take(request: IncomingRequest, signal: AbortSignal): void {
+    const { deviceId, log } = this.#options;
+    // Another device can make the server deliver a message here, but cannot choose its reply subject.
+    if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
+    const respond = (answer: LogAnswer) => request.respond(Buffer.from(JSON.stringify(answer)));
+    if (this.#queued >= REQUESTS_MAX) return respond(refusal(`it is busy with ${REQUESTS_MAX} other requests`));
+    this.#queued++;
+    this.#queue = this.#queue
+      .then(async () => respond(await this.answer(request.data, signal)))
+      .catch((error) => log.warn("cannot send logs", { error: errorText(error) }))
+      .finally(() => this.#queued--);
+  }
+
+  /** Any failure becomes a refusal. */
+  async answer(request: Uint8Array, signal: AbortSignal): Promise<LogAnswer> {
+    try {
+      const wanted = decodeBytes(logRequest, request, LOG_REQUEST_MAX_BYTES);
+      const options = { clock: this.#options.clock, signal };
+      return await withDeadline(READ_TIMEOUT_MS, "read the log", (limit) => this.#read(wanted, limit), options);
+    } catch (error) {
+      return refusal(errorText(error), isFleetError(error, "E_NOT_FOUND") ? "NotFound" : "Unavailable");
+    }
+  }
+
+  async #read(request: LogRequest, signal: AbortSignal): Promise<LogAnswer> {
+    const { agent, clock, containers } = this.#options;
+    const { container, previous, sinceS, tail } = request;
+    const nowUs = 1_000 * clock.nowMs();
+    const afterUs = Math.max(request.afterUs ?? 0, sinceS === undefined ? 0 : nowUs - 1e6 * sinceS);
+    const newest = new NewestLines(tail, LINES_MAX_BYTES);
+    let latestUs = 0;
+    const onLine = (line: LogLine) => {
+      if (line.atUs <= afterUs) return;
+      newest.add(line);
+      latestUs = Math.max(latestUs, line.atUs);
+    };
+    let origin: string | undefined;
+    if (container === undefined) agent.lines.forEach(onLine);
+    else if (containers === null) throw notFound("it runs no containers, because Podman is not enabled");
+    else if (previous) {
+      const saved = await containers.lastWords.read(container);
+      if (saved === null) throw notFound(`it has no lines of an earlier ${container.deployment}/${container.name}`);
+      saved.lines.forEach(onLine);
+      origin = saved.origin;
+    } else await readContainer(containers.output, container, { tail, afterUs, onLine }, signal);
+    const cursorUs = latestUs || (request.afterUs ?? nowUs);
+    return defined({ schema: LOGS_SCHEMA, lines: newest.lines, cursorUs, cut: newest.isCut || undefined, origin });
+  }
+}
+
+async function readContainer(
+  output: ContainerOutput,
+  { deployment, name }: ContainerPath,
+  { afterUs, onLine, tail }: { tail: number; afterUs: number; onLine: (line: LogLine) => void },
+  signal: AbortSignal,
+): Promise<void> {
+  const slot = { deployment, container: name };
+  // During a trial, the replacement is the one that runs.
+  const successor = await output.open(successorName(slot), signal);
+  const container = successor?.hasRun ? successor : await output.open(podmanName(slot), signal);
+  if (container === null) throw notFound(`it has no container ${deployment}/${name}`);
+  if (!container.hasRun) return;
+  if (container.usesJournal && !await hasLines(container)) {
+    const message = `${deployment}/${name} logs to the journal until it is next replaced; on the device, as root: ` +
+      shell`journalctl CONTAINER_ID=${container.id.slice(0, 12)}`;
+    throw new FleetError(message, { code: "E_LOGS_IN_JOURNAL" });
+  }
+  // Even with no line wanted, the last one sets the cursor.
+  await container.read(Math.max(1, tail), afterUs, onLine);
+}
+
+/** Without access to the journal, Podman 4 fails and Podman 5 finds nothing. */
+async function hasLines(container: OwnContainer): Promise<boolean> {
+  let found = false;
+  await container.read(1, 0, () => found = true).catch(() => {});
+  return found;
+}
+
+function notFound(message: string): FleetError {
+  return new FleetError(message, { code: "E_NOT_FOUND" });
+}
+
+function refusal(message: string, reason: "NotFound" | "Unavailable" = "Unavailable"): LogAnswer {
+  return { schema: LOGS_SCHEMA, lines: [], cursorUs: 0, refusal: { reason, message: bounded(message) } };
+}
