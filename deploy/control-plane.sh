@@ -20,9 +20,11 @@ control_install() {
   choose_nats
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
+  # A fleet with passwords may stay on a server that is too old for a callout.
+  is_too_old_for_callout || init_options=$(printf '%s\n' "$init_options" --join-tokens)
   # Finds invalid options before anything has changed.
   nats_init --dry-run
-  if has_callout && matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; then
+  if has_callout && is_too_old_for_callout; then
     die "cannot use $nats_binary: devices with tokens need nats-server 2.10.4 or newer, found \"$nats_version\""
   fi
   [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
@@ -46,6 +48,7 @@ control_install() {
   if may_start; then wait_for_control_plane; fi
 }
 
+is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
 has_callout() { [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; }
 
 # The installed server comes before PATH, so that a rerun never downgrades it.

@@ -19,7 +19,7 @@ import { CA_FILE, passwordOf, readPlan, savedSecrets, writeServerConfigs } from 
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { lockouts, servedBy } from "../nats/lockouts.ts";
-import { serverUrls, tokenSettingsOf } from "../nats/plan.ts";
+import { serverUrls, hasCallout, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";
@@ -132,7 +132,7 @@ async function passwordLogin(options: EnrollOptions, out: Folder, world: Fleetct
     );
   }
   // A server cannot reload the list of users that bypass the callout.
-  const verb = tokenSettingsOf(plan) === undefined ? "reload" : "restart";
+  const verb = hasCallout(plan) ? "restart" : "reload";
   const step = plan.host.length > 1
     ? `Copy each server's new nats.conf to it, and ${verb} the servers one at a time.`
     : `Activate the login with: ${shell`systemctl ${verb} fleet-nats`}`;

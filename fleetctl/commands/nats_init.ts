@@ -20,7 +20,7 @@ import {
   otherNames,
   validity,
 } from "../nats/certificates.ts";
-import { PLAN_FILE, SITE_TLS, writeControlFiles } from "../nats/control_files.ts";
+import { PLAN_FILE, RECEIPT_KEY, SITE_TLS, writeControlFiles } from "../nats/control_files.ts";
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange, previewChange } from "../nats/folder_change.ts";
 import { lockouts, type Served, servedBy } from "../nats/lockouts.ts";
@@ -59,6 +59,7 @@ export function addInit(nats: Command, runner: CommandRunner): void {
   nats.command("init").description("write the configuration and keys of servers, operator and callout")
     .addOption(folderOption())
     .option("--host <name>", "where devices reach the server; three times for a cluster", collect)
+    .option("--join-tokens", "let devices join with a token; this needs the callout, and comes with any issuer")
     .option("--zitadel-url <url>", "let devices log in with tokens from this issuer")
     .option("--zitadel-project <id>", "the project whose device role they need")
     .option("--oidc-issuer <url>", "instead of Zitadel, any OpenID issuer, such as a Keycloak realm")
@@ -134,7 +135,7 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
 
 /** Files that `init` can derive again, such as the permissions of a new release, need no backup. */
 function isBackupDue(folder: Folder, before: Served, after: Served): boolean {
-  const isSource = (name: string) => name === PLAN_FILE || /^(?:ca|tls)\/|\.seed$/.test(name);
+  const isSource = (name: string) => [PLAN_FILE, RECEIPT_KEY].includes(name) || /^(?:ca|tls)\/|\.seed$/.test(name);
   return before.logins !== after.logins || [...folder.changes.keys()].some(isSource);
 }
 

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { BUCKET_SPECS, type BucketName } from "../../contracts/buckets.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import {
   API_PREFIX,
   deviceAccount,
@@ -17,7 +17,7 @@ import {
   type SubjectPermissions,
   USER_INFO_SUBJECT,
 } from "../../contracts/subjects.ts";
-import { DEVICES_ACCOUNT } from "../../fleet/callout_settings.ts";
+import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/callout_settings.ts";
 import { PROGRAM_INBOX_PREFIX } from "../../lib/bus/nats_settings.ts";
 
 export const ACCOUNTS = {
@@ -25,6 +25,7 @@ export const ACCOUNTS = {
   devices: DEVICES_ACCOUNT,
   viewers: "VIEWERS",
   callout: "AUTH",
+  joining: JOINING_ACCOUNT,
   system: "SYS",
 };
 
@@ -34,6 +35,18 @@ export const USERS = {
   callout: "callout@fleet",
   dashboard: READ_ONLY_USER,
   system: "system@fleet",
+};
+
+/** The callout's second login, for the bucket of tokens and keys. */
+export const REGISTRY_USER = "registry@fleet";
+
+/**
+ * A server sends the nonce that devices sign only if one of its users has an nkey. Nobody logs in as this one: its seed
+ * was thrown away, and the callout would be asked anyway.
+ */
+export const NONCE_USER = {
+  nkey: "UCXVMKMVIHPFJESXETXEXLQXMH5IOWKNBZIYKSWSXRFLNBJEHP2YN2XJ",
+  permissions: { publish: { deny: [">"] }, subscribe: { deny: [">"] } },
 };
 
 /** Without permissions, a user may do everything in its account. */
@@ -54,11 +67,15 @@ export interface FleetUsers {
 type ByKind<T> = { readonly service?: T; readonly stream?: T };
 
 export interface ServerAccount {
-  readonly users: readonly ServerUser[];
+  readonly users: readonly (ServerUser | typeof NONCE_USER)[];
   readonly jetstream?: "enabled";
   readonly mappings?: Readonly<Record<string, string>>;
   readonly exports?: readonly (ByKind<string> & { readonly accounts: readonly string[] })[];
   readonly imports?: readonly ByKind<{ readonly account: string; readonly subject: string }>[];
+}
+
+export function namedUsers(users: ServerAccount["users"]): ServerUser[] {
+  return users.filter((user) => "user" in user);
 }
 
 /** Like the devices' prefix. The viewers' account maps the standard prefix to it, so clients never see it. */
@@ -85,6 +102,14 @@ export function operatorPermissions(): SubjectPermissions {
   ]);
   return {
     publish: { allow: [USER_INFO_SUBJECT, `${API_PREFIX}.STREAM.INFO.${RESTORE_HOLD_STREAM}`, ...buckets] },
+    subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`] },
+  };
+}
+
+export function registryPermissions(): SubjectPermissions {
+  const logins = [...readSubjects(API_PREFIX, BUCKETS.logins), keySubject(BUCKETS.logins, ">")];
+  return {
+    publish: { allow: [USER_INFO_SUBJECT, `${API_PREFIX}.STREAM.INFO.${RESTORE_HOLD_STREAM}`, ...logins] },
     subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`] },
   };
 }

@@ -9,7 +9,7 @@ import { USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
 import type { EncryptionKey } from "../../lib/bus/callout_keys.ts";
 import type { NatsBus } from "../../lib/bus/nats_bus.ts";
 import type { BusOptions } from "../../lib/bus/nats_settings.ts";
-import { ACCOUNTS } from "./accounts.ts";
+import { ACCOUNTS, namedUsers } from "./accounts.ts";
 import {
   accountDifferences,
   type ReportedAccount,
@@ -36,7 +36,7 @@ export async function checkServer(check: ServerCheck): Promise<string[]> {
   const lines: string[] = [];
   for (const [account, { users }] of Object.entries(check.want.accounts)) {
     // One device stands for all, of which there may be thousands.
-    for (const login of account === ACCOUNTS.devices ? users.slice(0, 1) : users) {
+    for (const login of namedUsers(account === ACCOUNTS.devices ? users.slice(0, 1) : users)) {
       const auth = { kind: "password", user: login.user, password: { value: login.password } } as const;
       const bus = await tryLogin(check, account === ACCOUNTS.devices ? { auth, deviceId: login.user } : { auth });
       if (bus === null) {
@@ -115,5 +115,6 @@ async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promis
   if (admitted !== null) return ["a client without credentials can log in"];
   if (want === undefined) return problems === undefined ? [] : ["auth_callout is set, expected none"];
   if (problems === undefined) return ["auth_callout is not set, so no device can log in with a token"];
+  if (!core.connection.info?.nonce) problems.push("the server sends no nonce, so no device can log in with a key");
   return problems.length > 0 || answers.getReceived() > 0 ? problems : ["no auth callout answers; start fleet-callout"];
 }

@@ -7,11 +7,12 @@
 import { randomBytes } from "node:crypto";
 import { accepts } from "../../contracts/codec.ts";
 import { deviceId as deviceIdFormat } from "../../contracts/formats.ts";
+import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/callout_settings.ts";
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/callout_keys.ts";
-import { USERS } from "./accounts.ts";
+import { REGISTRY_USER, USERS } from "./accounts.ts";
 import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";
 import type { Folder } from "./folder.ts";
-import { type Plan, plan as planDecoder, serverName, serverUrls, tokenSettingsOf } from "./plan.ts";
+import { hasCallout, type Plan, plan as planDecoder, serverName, serverUrls, tokenSettingsOf } from "./plan.ts";
 import { configText, serverConfig, type ServerSecrets, settingIn } from "./server_config.ts";
 
 export const PLAN_FILE = "plan.json";
@@ -21,6 +22,8 @@ export const CA_FILE = "ca.pem";
 export const SERVER_CONFIG = `${serverName(0)}/nats.conf`;
 export const AUTHORITY = { cert: "ca/cert.pem", key: "ca/key.pem" };
 export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
+const REGISTRY_PASSWORD = "callout/registry-password";
+export const RECEIPT_KEY = "callout/receipt.key";
 /** The site's own certificate, which servers show to clients instead of the generated one. */
 export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
 
@@ -30,8 +33,10 @@ export function readPlan(folder: Folder): Plan {
   throw folder.unusable("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
 }
 
+const newSecret = () => randomBytes(32).toString("hex");
+
 export function passwordOf(folder: Folder, owner: string): string {
-  return folder.secret(`${owner}/password`, () => randomBytes(32).toString("hex"));
+  return folder.secret(`${owner}/password`, newSecret);
 }
 
 function publicKeyOf(folder: Folder, kind: CalloutKeyKind): string {
@@ -55,6 +60,7 @@ function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
   const passwords = Object.fromEntries(Object.keys(USERS).map((role) => [role, passwordOf(folder, role)]));
   return {
     passwords: passwords as ServerSecrets["passwords"],
+    registry: hasCallout(plan) ? folder.secret(REGISTRY_PASSWORD, newSecret) : undefined,
     admins: plan.admin.map((name) => ({ user: adminUser(name), password: passwordOf(folder, `admins/${name}`) })),
     devices: passwordDevices(folder).map((deviceId) => ({
       deviceId,
@@ -147,24 +153,35 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   const forFleetctl = (owner: string, user: string) => merge(`${owner}/fleetctl.json`, login(owner, user, ""));
 
   forService("operator", { fleetSize: plan.fleetSize, replicas: plan.host.length });
-  const tokens = tokenSettingsOf(plan);
-  if (tokens !== undefined) {
-    const before = fieldsOf("callout/callout.json")?.tokens as Partial<typeof tokens> | undefined;
-    const isSameIssuer = before?.issuer === tokens.issuer && before.audience === tokens.audience;
+  if (hasCallout(plan)) {
+    const installed = (name: string) => `${plan.targetDir}/${name}`;
     forService("callout", {
-      signingKeyFile: `${plan.targetDir}/${seedFile("signing")}`,
-      encryptionKeyFile: `${plan.targetDir}/${seedFile("encryption")}`,
-      tokens: {
-        jwksFile: `${plan.dataDir}/callout/jwks.json`,
-        ...(isSameIssuer ? before : tokens),
-        // Zitadel's claims have no options, so what a person has made of them stays too.
-        ...(plan.oidcIssuer !== undefined && tokens),
-      },
+      signingKeyFile: installed(seedFile("signing")),
+      encryptionKeyFile: installed(seedFile("encryption")),
+      tokens: calloutTokens(plan, fieldsOf("callout/callout.json")?.tokens as Partial<TokenSettings> | undefined),
+    });
+    folder.secret(RECEIPT_KEY, newSecret);
+    merge(`callout/${REGISTRY_SETTINGS_FILE}`, {
+      nats: { ...login("callout", REGISTRY_USER, installed("callout/")), passwordFile: installed(REGISTRY_PASSWORD) },
+      receiptKeyFile: installed(RECEIPT_KEY),
     });
   }
   forService("dashboard", {});
   forFleetctl("dashboard", USERS.dashboard);
   for (const name of plan.admin) forFleetctl(`admins/${name}`, adminUser(name));
+}
+
+/** @param before The callout's settings so far, which a person may have edited */
+function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): object | undefined {
+  const tokens = tokenSettingsOf(plan);
+  if (tokens === undefined) return undefined;
+  const isSameIssuer = before?.issuer === tokens.issuer && before.audience === tokens.audience;
+  return {
+    jwksFile: `${plan.dataDir}/callout/jwks.json`,
+    ...(isSameIssuer ? before : tokens),
+    // Zitadel's claims have no options, so what a person has made of them stays too.
+    ...(plan.oidcIssuer !== undefined && tokens),
+  };
 }
 
 function jsonText(value: object): string {

@@ -5,10 +5,11 @@
  */
 import { existsSync } from "node:fs";
 import { certificatesIn, trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
+import { REGISTRY_USER } from "./accounts.ts";
 import { anchorsOf, coveredHosts, lastIssuer, rejection } from "./certificates.ts";
 import { AUTHORITY, CA_FILE, passwordDevices, PLAN_FILE, SERVER_CONFIG } from "./control_files.ts";
 import type { Folder } from "./folder.ts";
-import { address, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
+import { address, hasCallout, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
 import { settingIn } from "./server_config.ts";
 
 /** What devices rely on. Undefined or empty where the folder does not say. */
@@ -27,13 +28,16 @@ export function servedBy(folder: Folder) {
   const listen = settingIn(config, "listen") ?? (plan ? address(plan.listen[0] ?? "", plan.port) : undefined);
   const authorization = settingIn(config, "authorization");
   const planned = plan === null ? undefined : tokenSettingsOf(plan);
-  const usesTokens = authorization ? "auth_callout" in authorization : planned !== undefined;
+  const asksCallout = authorization ? "auth_callout" in authorization : plan !== null && hasCallout(plan);
+  const admitsKeys = authorization ? config.includes(`"${REGISTRY_USER}"`) : asksCallout;
   const { issuer, audience, requiredClaim, deviceIdClaim } = fields("callout/callout.json").tokens ?? planned ?? {};
+  // Without keys, a callout has nothing but an issuer to go by.
+  const usesTokens = asksCallout && (issuer !== undefined || !admitsKeys);
   const store = settingIn(config, "jetstream")?.store_dir ?? (plan ? `${plan.dataDir}/${serverName(0)}` : undefined);
   const trusted = folder.read(CA_FILE) ?? folder.read(`${serverName(0)}/node-ca.pem`) ?? "";
   return {
-    /** An issuer may know devices that the folder does not. */
-    hasDevices: usesTokens || passwordDevices(folder).length > 0,
+    /** The folder knows neither the devices of an issuer, nor those that have joined or carry a join token. */
+    hasDevices: asksCallout || passwordDevices(folder).length > 0,
     hosts: hosts.length > 0 ? hosts : plan?.host ?? [],
     earlierHosts: plan?.earlierHosts ?? [],
     listen: plan && plan.listen.length > 1 ? plan.listen : [listen?.replace(/^\[|\]?:\d+$/g, "") ?? ""],
@@ -41,6 +45,7 @@ export function servedBy(folder: Folder) {
     store,
     /** Whether the servers run on other machines, whose data cannot be seen from here. */
     isRemote: plan !== null && (plan.host.length > 1 || plan.targetDir !== folder.path),
+    admitsKeys,
     issuer: usesTokens ? `${issuer} (audience ${audience})` : undefined,
     claims: `${requiredClaim?.name}=${requiredClaim?.value} and the id in ${deviceIdClaim ?? "device_id"}`,
     chain,
@@ -68,6 +73,7 @@ export async function lockouts(before: Served, after: Served): Promise<string[]>
     ...dataLoss(before, after),
     ...before.hasDevices ? [...addressLoss(before, after), ...await trustLoss(before, after)] : [],
     ...tokenLoss(before, after),
+    ...before.admitsKeys && !after.admitsKeys ? ["devices that have joined could no longer log in (add --join-tokens)"] : [],
   ];
 }
 

@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import {
   accepts,
   type Decoded,
-  decodeError,
+  decodeError, flag,
   integer,
   list,
   object,
@@ -95,6 +95,7 @@ const planShape = object({
   admin: list(name, ADMINISTRATORS_MAX, 1),
   dataDir: absolutePath,
   targetDir: absolutePath,
+  joinTokens: optional(flag),
   zitadelUrl: optional(refined(issuerUrl, (url) => url.replace(/\/$/, ""))),
   zitadelProject: optional(name),
   oidcIssuer: optional(issuerItself),
@@ -136,7 +137,7 @@ export const plan = refined(planShape, (value) => {
   return value;
 });
 
-/** Which tokens admit a device; undefined if devices log in only by password. */
+/** Which tokens admit a device; undefined without an issuer. */
 export function tokenSettingsOf(plan: Plan): TokenSettings | undefined {
   const { zitadelUrl, zitadelProject = "", oidcIssuer, oidcAudience = "", oidcClaim = "" } = plan;
   if (zitadelUrl !== undefined) return zitadelTokenSettings(zitadelUrl, zitadelProject);
@@ -144,6 +145,11 @@ export function tokenSettingsOf(plan: Plan): TokenSettings | undefined {
   // The client that a token was issued to. Each device is a client of its own.
   const deviceIdClaim = plan.oidcDeviceClaim ?? "azp";
   return { issuer: oidcIssuer, audience: oidcAudience, deviceIdClaim, requiredClaim: claimOf(oidcClaim) };
+}
+
+/** Without one, devices log in only by password, and a reload is enough to add or remove one. */
+export function hasCallout(plan: Plan): boolean {
+  return plan.joinTokens === true || tokenSettingsOf(plan) !== undefined;
 }
 
 /** Also the name of the server's folder. */

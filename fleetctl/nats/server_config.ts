@@ -9,12 +9,16 @@ import {
   ACCOUNTS,
   fleetAccounts,
   type FleetUsers,
+  namedUsers,
+  NONCE_USER,
   operatorPermissions,
+  REGISTRY_USER,
+  registryPermissions,
   type ServerAccount,
   type ServerUser,
   USERS,
 } from "./accounts.ts";
-import { address, type Plan, serverName, tokenSettingsOf } from "./plan.ts";
+import { address, hasCallout, type Plan, serverName } from "./plan.ts";
 
 /** The lowest `max_connections`, which is the server's default. */
 const SERVER_CONNECTIONS_MIN = 65_536;
@@ -25,6 +29,8 @@ const CLUSTER_SYNC_INTERVAL_S = 10;
 
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
+  /** The password of the callout's second login. Undefined without a callout. */
+  readonly registry: string | undefined;
   readonly admins: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
   /** The public halves of the callout's signing and encryption keys. */
@@ -42,7 +48,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   const timeout = LOGIN_TIMEOUT_MS / 1_000;
   const accounts = allAccounts(secrets);
   // The callout decides on every other user, even one that has the right password.
-  const auth_users = Object.values(accounts).flatMap(({ users }) => users.map(({ user }) => user));
+  const auth_users = Object.values(accounts).flatMap(({ users }) => namedUsers(users).map(({ user }) => user));
   return {
     server_name: name,
     listen: address(listen, plan.port),
@@ -75,21 +81,24 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     }),
     authorization: {
       timeout,
-      ...(tokenSettingsOf(plan) !== undefined &&
-        { auth_callout: { ...secrets.callout, account: ACCOUNTS.callout, auth_users } }),
+      ...(hasCallout(plan) && { auth_callout: { ...secrets.callout, account: ACCOUNTS.callout, auth_users } }),
     },
     system_account: ACCOUNTS.system,
     accounts,
   };
 }
 
-function allAccounts({ passwords, admins, devices }: ServerSecrets): Record<string, ServerAccount> {
+function allAccounts({ passwords, registry, admins, devices }: ServerSecrets): Record<string, ServerAccount> {
   const login = (role: keyof typeof USERS) => ({ user: USERS[role], password: passwords[role] });
+  const registryUsers = registry === undefined
+    ? []
+    : [{ user: REGISTRY_USER, password: registry, permissions: registryPermissions() }];
   return {
     [ACCOUNTS.system]: { users: [login("system")] },
     [ACCOUNTS.callout]: { users: [login("callout")] },
+    ...(registry !== undefined && { [ACCOUNTS.joining]: { users: [NONCE_USER] } }),
     ...fleetAccounts({
-      programs: [...admins, { ...login("operator"), permissions: operatorPermissions() }],
+      programs: [...admins, { ...login("operator"), permissions: operatorPermissions() }, ...registryUsers],
       viewers: [login("dashboard")],
       devices,
     }),

@@ -11,7 +11,7 @@ import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
 import { startNatsServer } from "./nats_server.ts";
 import { openTestBus, type TestBus } from "./test_bus.ts";
 
-/** With `zitadelUrl` and `zitadelProject`, the server asks a callout; start it with `callout/callout.json`. */
+/** With `joinTokens` or an issuer, the server asks a callout; start it with `callout/callout.json`. */
 export interface ControlPlaneOptions extends Partial<Plan> {
   /** Devices that log in by password. */
   readonly deviceIds?: readonly string[];

@@ -101,8 +101,13 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     await refuses(world, first, 1, "2.10 or newer is required");
     await printing(world.path("fakes/nats-server"), "nats-server: v2.10.3");
     await refuses(world, first, 1, "devices with tokens need nats-server 2.10.4");
-    assertEquals((await world.live([...control, "--host", "nats.example", "--dry-run"])).code, 0);
+    const withoutIssuer = async () => {
+      const { code, out } = await world.live([...control, "--host", "nats.example", "--dry-run"]);
+      return { code, hasCallout: out.includes("fleet-callout.service") };
+    };
+    assertEquals(await withoutIssuer(), { code: 0, hasCallout: false });
     await printing(world.path("fakes/nats-server"), "nats-server: v2.10.4");
+    assertEquals(await withoutIssuer(), { code: 0, hasCallout: true });
     await refuses(world, control, 64, "--host is required");
     await refuses(world, [...first, "--port", "x"], 64, "Expected a whole number");
     const before = await world.tree();

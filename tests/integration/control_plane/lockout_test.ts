@@ -49,6 +49,24 @@ Deno.test("an enrolled device still connects after the server gets other names a
   await plane.open({ deviceId: "a", tls: { caFile }, auth: { kind: "password", user: "a", password } });
 });
 
+Deno.test("a device with a password still connects once devices can join, even while no callout runs", async () => {
+  await using plane = await startControlPlane({ deviceIds: ["a"] });
+  await succeeds(`nats init --dir ${plane.dir} --join-tokens`);
+  assertEquals(await succeeds(`nats init --dir ${plane.dir}`), "");
+  await plane.server.restart();
+  assert((await plane.connectDevice("a")).core.connection.info?.nonce);
+});
+
+Deno.test("init keeps admitting devices that have joined, and adds an issuer beside them", async () => {
+  await using fleet = await enrolledFleet("--host one --join-tokens");
+  await fleet.editPlan({ joinTokens: undefined });
+  await fleet.refuses("", "devices that have joined could no longer log in");
+  await succeeds(`${fleet.init} ${ZITADEL}`);
+  // An earlier release's callout refuses fields that it does not know.
+  const callout = JSON.parse(await Deno.readTextFile(`${fleet.dir}/callout/callout.json`));
+  assertEquals(Object.keys(callout), ["nats", "signingKeyFile", "encryptionKeyFile", "tokens"]);
+});
+
 Deno.test("a certificate keeps earlier names until they are taken out of the plan", async () => {
   await using fleet = await enrolledFleet("--host one");
   await fleet.editPlan({ host: ["two"] });
