@@ -51,6 +51,8 @@ export interface ManagedPaths {
   readonly lastDrain: string;
   /** Container state that must survive an agent restart. */
   readonly keptWorkloads: string;
+  /** The id that a device was given when it joined. */
+  readonly membership: string;
 }
 
 /**
@@ -85,6 +87,7 @@ export function managedPaths(root = ""): ManagedPaths {
     agentLock: `${agent}/agent.lock`,
     lastDrain: `${agent}/last-drain.json`,
     keptWorkloads: `${agent}/workloads.json`,
+    membership: `${agent}/membership.json`,
   };
 }
 

@@ -70,8 +70,8 @@ const bounds = boundsDecoder(DEFAULT_BOUNDS);
 export type UpdaterBounds = Decoded<typeof bounds>;
 
 export const updaterConfig = object({
-  /** The one device whose attempts are accepted. */
-  deviceId,
+  /** The one device whose attempts are accepted. Absent on a device that joins: its agent learns the id, and checks it. */
+  deviceId: optional(deviceId),
   /** `systemd`: units on a device. `process`: the updater supervises the agent itself. */
   services: object({ kind: oneOf(["systemd", "process"]) }),
   /**

@@ -37,7 +37,7 @@ interface UpgradeServiceOptions {
   readonly fs: LinkedFileSystem;
   readonly paths: ManagedPaths;
   readonly log: Logger;
-  readonly deviceId: string;
+  readonly deviceId: string | undefined;
   readonly arch: string;
   /** URL schemes that the updater can fetch. */
   readonly schemes: readonly string[];
@@ -183,7 +183,7 @@ export function admit(
   const knownDigest = transaction?.attempt.attemptId === attemptId ? transaction.digest : outcome?.attemptDigest;
   if (knownDigest === digest) return outcome === undefined ? { kind: "attach" } : { kind: "answer", outcome };
   if (knownDigest !== undefined) return uuidReused(attemptId);
-  if (deviceId !== facts.deviceId) return wrongDevice(deviceId, facts.deviceId);
+  if (facts.deviceId !== undefined && deviceId !== facts.deviceId) return wrongDevice(deviceId, facts.deviceId);
   if (arch !== facts.arch) {
     return refuseForGood("E_WRONG_ARCH", `the attempt is for ${arch}, but this device is ${facts.arch}`, "arch");
   }

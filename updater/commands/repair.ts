@@ -4,8 +4,9 @@
  *
  * @module
  */
+import { decodeBytes, object } from "../../contracts/codec.ts";
 import { FleetError } from "../../contracts/errors.ts";
-import type { Architecture } from "../../contracts/formats.ts";
+import { type Architecture, deviceId } from "../../contracts/formats.ts";
 import type { ManagedPaths } from "../../contracts/managed_paths.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
@@ -16,7 +17,7 @@ import { installedBinaries } from "../agent_upgrade/binaries.ts";
 import { isRetrying } from "../agent_upgrade/journal.ts";
 import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
-import { journalCorruption, replaceCorruptJournal } from "../repair/replace_records.ts";
+import { journalCorruption, replaceCorruptJournal, UNJOINED_ID } from "../repair/replace_records.ts";
 import { askRepair, ifRunning } from "./socket_client.ts";
 import { EXIT_QUARANTINED, needsRoot, renderReport } from "./status.ts";
 
@@ -25,11 +26,14 @@ export const REPAIR_UPDATER_WAIT_MS = 10 * 60_000;
 /** Polling interval while waiting for root to start the updater, in ms. */
 export const REPAIR_LOOK_AGAIN_MS = 250;
 
+const MEMBERSHIP_MAX_BYTES = 4_096;
+
 export interface RepairCommand {
   readonly paths: ManagedPaths;
   readonly fs: FileSystem;
   readonly clock: Clock;
-  readonly deviceId: string;
+  /** Undefined on a device that joins. */
+  readonly deviceId: string | undefined;
   readonly arch: Architecture;
   /** A version, or `previous` for the one that the journal names. */
   readonly select: string | undefined;
@@ -62,10 +66,24 @@ async function repairLive(command: RepairCommand, before: RepairReport): Promise
   }
   const version = select === "previous" ? previousVersion(before) : select;
   progress(`Selecting version ${version} and waiting until it is ready`);
-  const after = await askRepair(paths.repairSocket, { request: "select", version }, signal);
+  const joinedAs = await deviceIdOf(command);
+  const after = await askRepair(paths.repairSocket, { request: "select", version, joinedAs }, signal);
   show(command, after);
   progress(`Repaired: version ${version} is ready, and new attempts are accepted again`);
   return EXIT_CODES.ok;
+}
+
+/** The journal names the device, and the agent reports no transaction of another. */
+async function deviceIdOf({ deviceId: configured, fs, paths }: RepairCommand): Promise<string> {
+  if (configured !== undefined) return configured;
+  try {
+    // The agent's user owns the file, and a named pipe would never open.
+    const isFile = (await fs.stat(paths.membership))?.kind === "file";
+    const bytes = isFile ? await fs.readFile(paths.membership, MEMBERSHIP_MAX_BYTES) : null;
+    return bytes === null ? UNJOINED_ID : decodeBytes(object({ deviceId }), bytes, MEMBERSHIP_MAX_BYTES).deviceId;
+  } catch {
+    return UNJOINED_ID;
+  }
 }
 
 function previousVersion({ state, binaries }: RepairReport): string {
@@ -103,7 +121,7 @@ async function repairJournal(command: RepairCommand): Promise<number> {
       return EXIT_QUARANTINED;
     }
     const archive = await replaceCorruptJournal(fs, paths, {
-      deviceId: command.deviceId,
+      deviceId: await deviceIdOf(command),
       arch: command.arch,
       version: select,
       nowMs: command.clock.nowMs(),

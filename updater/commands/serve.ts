@@ -24,6 +24,7 @@ import { selfTestProber } from "../agent_upgrade/probe.ts";
 import { UpgradeService } from "../agent_upgrade/upgrade_service.ts";
 import { resolveAccounts, type UpdaterBounds, type UpdaterConfig } from "../config.ts";
 import { Mutex } from "../machine/mutex.ts";
+import { UNJOINED_ID } from "../repair/replace_records.ts";
 import { RepairService, serveRepairSocket } from "../repair/repair_service.ts";
 import { currentBootId } from "../services/processes.ts";
 import type { ManagedService } from "../services/service_manager.ts";
@@ -221,7 +222,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
     services,
     fs: osFileSystem,
     paths,
-    deviceId: config.deviceId,
+    deviceId: config.deviceId ?? UNJOINED_ID,
     arch: Deno.build.arch,
     state: () => upgrades.status(),
   });

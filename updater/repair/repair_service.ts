@@ -18,7 +18,7 @@ import {
 import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { absolutePath, type Architecture, bounded, detail, shortText, version } from "../../contracts/formats.ts";
+import { absolutePath, type Architecture, bounded, detail, deviceId, shortText, version } from "../../contracts/formats.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
@@ -46,11 +46,18 @@ import type { ServiceManager } from "../services/service_manager.ts";
 import { type RequestServer, type ResponseDocument, serveRequests } from "../socket/request_server.ts";
 import { standInAttempt } from "./replace_records.ts";
 
-export type RepairRequest = { readonly request: "show" } | { readonly request: "select"; readonly version: string };
+const selection = object({
+  version,
+  /** The id of a device that has joined: the command can read the agent's files, and the sandboxed updater cannot. */
+  joinedAs: optional(deviceId),
+});
+type Selection = Decoded<typeof selection>;
+
+export type RepairRequest = { readonly request: "show" } | { readonly request: "select" } & Selection;
 
 const repairRequest: Decoder<RepairRequest> = (value, path) => {
   const { request } = object({ protocol: integer(1), request: oneOf(["show", "select"]) })(value, path);
-  return request === "show" ? { request } : { request, version: object({ version })(value, path).version };
+  return request === "show" ? { request } : { request, ...selection(value, path) };
 };
 
 const repairReport = object({
@@ -100,20 +107,20 @@ export class RepairService {
     if (this.#repairing) return refused("another repair is under way");
     this.#repairing = true;
     try {
-      return await this.#select(request.version);
+      return await this.#select(request);
     } finally {
       this.#repairing = false;
     }
   }
 
-  async #select(version: string): Promise<RepairResponse> {
+  async #select({ joinedAs, version }: Selection): Promise<RepairResponse> {
     const { machine, fs, paths } = this.#options;
     const path = binaryPath(paths, version);
     if ((await fs.stat(path))?.kind !== "file") {
       return refused(`version ${version} is not installed: ${path} does not exist`);
     }
     if (!await machine.repair({ kind: "RepairRequested", path })) {
-      const refusal = await this.#abandonAgent(path);
+      const refusal = await this.#abandonAgent(path, joinedAs ?? this.#options.deviceId);
       if (refusal !== undefined) return refused(refusal);
     }
     const waiting = new AbortController();
@@ -132,7 +139,7 @@ export class RepairService {
   }
 
   /** Starts to replace an agent that no upgrade is switching. @returns why it does not */
-  async #abandonAgent(path: string): Promise<string | undefined> {
+  async #abandonAgent(path: string, deviceId: string): Promise<string | undefined> {
     const { machine, services, fs, paths } = this.#options;
     const { transaction } = machine.record;
     const { active, restarts } = await services.show();
@@ -145,7 +152,7 @@ export class RepairService {
     if (selected.path === path) {
       return `version ${versionOfBinary(paths, path)} is already selected: choose another, or restart ${services.unit}`;
     }
-    const installedBy = await this.#upgradeTo(selected.path);
+    const installedBy = await this.#upgradeTo(selected.path, deviceId);
     if (installedBy === undefined) return selected.problem ?? `${selected.path} is not a usable binary`;
     const started = await machine.repair({ kind: "AgentAbandoned", path, installedBy });
     return started ? undefined : "an upgrade has just started; run this again when it has finished";
@@ -154,8 +161,9 @@ export class RepairService {
   /** The upgrade that installed the selected binary. It has a stand-in if that was install.sh, or not the last one. */
   async #upgradeTo(
     path: string | undefined,
+    deviceId: string,
   ): Promise<Pick<Transaction, "attempt" | "digest" | "targetPath"> | undefined> {
-    const { machine: { record: { transaction } }, fs, paths, deviceId, arch } = this.#options;
+    const { machine: { record: { transaction } }, fs, paths, arch } = this.#options;
     // The link selects nothing if that binary is gone.
     if (transaction?.phase === "committed" && (path ?? transaction.targetPath) === transaction.targetPath) {
       return transaction;

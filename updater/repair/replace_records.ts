@@ -71,6 +71,9 @@ export async function replaceCorruptJournal(
   return archive;
 }
 
+/** Stands in for the id of a device that has yet to join. */
+export const UNJOINED_ID = "unjoined";
+
 /** An attempt for a binary that is already installed, where the journal needs one and has none. */
 export function standInAttempt(
   { deviceId, arch, version, attemptId }: Omit<ReplacementChoice, "nowMs">,

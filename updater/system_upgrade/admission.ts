@@ -18,7 +18,7 @@ import {
 import { isUpgrading, type Ledger, LEDGER_ENTRIES_MAX, statusOfEntry, statusOfRun, unexpired } from "./ledger.ts";
 
 export interface UpgradeAdmissionFacts extends Omit<Availability, "systemUpgradeActive"> {
-  readonly deviceId: string;
+  readonly deviceId: string | undefined;
   readonly nowMs: number;
 }
 
@@ -35,9 +35,10 @@ export function admitUpgrade(
   facts: UpgradeAdmissionFacts,
 ): Admission {
   const { attemptId, deviceId } = attempt;
-  const status = knownStatus(ledger, facts.deviceId, attemptId);
+  const ownId = facts.deviceId ?? deviceId;
+  const status = knownStatus(ledger, ownId, attemptId);
   if (status !== undefined) return status.attemptDigest === digest ? { kind: "answer", status } : uuidReused(attemptId);
-  if (deviceId !== facts.deviceId) return wrongDevice(deviceId, facts.deviceId);
+  if (deviceId !== ownId) return wrongDevice(deviceId, ownId);
   return checkTimes(ledger, attempt, facts.nowMs) ??
     refuseIfUnavailable({ ...facts, systemUpgradeActive: isUpgrading(ledger) }, "ledger") ??
     checkCapacity(ledger, facts.nowMs) ??

@@ -47,7 +47,7 @@ export interface SystemUpgrades {
 }
 
 interface ServiceOptions extends SystemMachineOptions {
-  readonly deviceId: string;
+  readonly deviceId: string | undefined;
   /** Shared with agent upgrades. Held from the decision to admit an attempt until its record is durable. */
   readonly lock: Mutex;
   readonly agentSide: () => { readonly active: boolean; readonly quarantined: boolean };
