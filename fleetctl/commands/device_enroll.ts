@@ -19,7 +19,7 @@ import { CA_FILE, passwordOf, readPlan, savedSecrets, writeServerConfigs } from 
 import { Folder } from "../nats/folder.ts";
 import { backupDue, commitChange } from "../nats/folder_change.ts";
 import { lockouts, servedBy } from "../nats/lockouts.ts";
-import { serverUrls, hasCallout, tokenSettingsOf } from "../nats/plan.ts";
+import { hasCallout, serverUrls, tokenSettingsOf } from "../nats/plan.ts";
 import { enrollInZitadel } from "../nats/zitadel.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandRunner, FleetctlWorld } from "../runner.ts";

@@ -73,7 +73,9 @@ export async function lockouts(before: Served, after: Served): Promise<string[]>
     ...dataLoss(before, after),
     ...before.hasDevices ? [...addressLoss(before, after), ...await trustLoss(before, after)] : [],
     ...tokenLoss(before, after),
-    ...before.admitsKeys && !after.admitsKeys ? ["devices that have joined could no longer log in (add --join-tokens)"] : [],
+    ...before.admitsKeys && !after.admitsKeys
+      ? ["devices that have joined could no longer log in (add --join-tokens)"]
+      : [],
   ];
 }
 

@@ -7,7 +7,8 @@ import { isIP } from "node:net";
 import {
   accepts,
   type Decoded,
-  decodeError, flag,
+  decodeError,
+  flag,
   integer,
   list,
   object,

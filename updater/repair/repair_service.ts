@@ -18,7 +18,15 @@ import {
 import { defined } from "../../contracts/defined.ts";
 import { canonicalDigest } from "../../contracts/digest.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
-import { absolutePath, type Architecture, bounded, detail, deviceId, shortText, version } from "../../contracts/formats.ts";
+import {
+  absolutePath,
+  type Architecture,
+  bounded,
+  detail,
+  deviceId,
+  shortText,
+  version,
+} from "../../contracts/formats.ts";
 import { SOCKET_MESSAGE_MAX_BYTES } from "../../contracts/limits.ts";
 import { binaryPath, type ManagedPaths, versionOfBinary } from "../../contracts/managed_paths.ts";
 import {
