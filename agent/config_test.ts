@@ -38,7 +38,7 @@ Deno.test("agentConfig names every error at once", () => {
     'logLevel: is "loud", must be one of debug, info, warn, error',
     "bounds.natsRetryWindowMs: is 180001, must be from 1 to 180000",
     "nats.port: is unknown, expected one of servers, user, passwordFile, tokenFile, credentialsFile, caFile",
-    "extra: is unknown, expected one of deviceId, nats, identity, root, podman, logLevel, bounds",
+    "extra: is unknown, expected one of deviceId, nats, identity, root, podman, logs, logLevel, bounds",
   ]);
 });
 
