@@ -16,6 +16,7 @@ import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { addFromCompose } from "./from_compose.ts";
 import { isSelected, notFound, printTargets } from "./listing.ts";
 import { addRolloutCommands } from "./rollout.ts";
 
@@ -33,7 +34,9 @@ Examples:
   fleetctl deployment devices web --phase pending -o name | xargs fleetctl describe`;
 
 export function addDeployment(root: Command, runner: CommandRunner): void {
-  const deployment = root.command("deployment").description("follow, pause, retry or undo a deployment").addHelpText(
+  const deployment = root.command("deployment").description(
+    "follow, pause, retry or undo a deployment, or convert a Compose file",
+  ).addHelpText(
     "after",
     HELP,
   );
@@ -43,6 +46,7 @@ export function addDeployment(root: Command, runner: CommandRunner): void {
     .action((name: string, options: DevicesOptions) =>
       runner.connected(deploymentDevicesCommand, { ...options, name })
     );
+  addFromCompose(deployment, runner);
 }
 
 export async function deploymentDevicesCommand(options: DevicesOptions, context: CommandContext): Promise<ExitCode> {

@@ -32,6 +32,10 @@ export interface YamlDocument {
 export interface YamlBounds {
   readonly maxBytes: number;
   readonly maxDocuments: number;
+  /** How often an anchor may be expanded. Default 100. */
+  readonly maxAliases?: number;
+  /** Reads a number as the text that it is written as, so that `1.10` and `0440` keep their zeros. */
+  readonly numbersAsText?: boolean;
 }
 
 /**
@@ -76,7 +80,16 @@ export function readYamlDocuments(bytes: Uint8Array, bounds: YamlBounds): YamlDo
     if (document.errors.length === 0 && isEmpty(document)) return [];
     const [start = 0, , end = source.length] = document.range ?? [];
     const invisible = () => invisibleCharacter(texts ??= source.split("\n"), lineOf(start), lineOf(end));
-    return [{ ...readDocument(document, index + 1, source, lineOf), invisible }];
+    if (bounds.numbersAsText) keepNumbersAsText(document);
+    return [{ ...readDocument(document, index + 1, source, lineOf, bounds.maxAliases), invisible }];
+  });
+}
+
+function keepNumbersAsText(document: Document): void {
+  visit(document, {
+    Scalar: (_, node) => {
+      if (typeof node.value === "number") node.value = node.source;
+    },
   });
 }
 
@@ -91,6 +104,7 @@ function readDocument(
   number: number,
   source: string,
   lineOfOffset: LineOf,
+  maxAliasCount = 100,
 ): Omit<YamlDocument, "invisible"> {
   const contents = document.contents;
   const line = lineOfOffset(offsetOf(contents) ?? document.range?.[0] ?? 0);
@@ -106,7 +120,7 @@ function readDocument(
   };
   if (problem !== undefined) return { ...partial, value: undefined, problem };
   try {
-    const value: unknown = document.toJS();
+    const value: unknown = document.toJS({ maxAliasCount });
     const depthProblem = nestingProblem(value);
     return depthProblem === undefined
       ? { ...partial, value }

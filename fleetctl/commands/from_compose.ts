@@ -1,0 +1,83 @@
+/**
+ * `fleetctl deployment from-compose`
+ *
+ * @module
+ */
+import { type Command, InvalidArgumentError } from "commander";
+import { FleetError } from "../../contracts/errors.ts";
+import { groupName } from "../../contracts/formats.ts";
+import { counted } from "../../fleet/display/format.ts";
+import { printable } from "../../lib/printable.ts";
+import { checked, checkedName, collect } from "../arguments.ts";
+import { convertCompose, type ConvertOptions } from "../compose/convert.ts";
+import { type Finding, pathText, waiversOf } from "../compose/findings.ts";
+import { EXIT, type ExitCode } from "../errors.ts";
+import { yamlText } from "../render/output.ts";
+import { note } from "../render/terminal.ts";
+import type { CommandRunner, FleetctlWorld } from "../runner.ts";
+
+const HELP = `
+It needs no server. Each key that is not carried over is named on standard error. If that changes what the stack does,
+nothing is printed until you waive the key. Variables come from .env and --env, never from your shell.
+
+Examples:
+  fleetctl deployment from-compose compose.yaml --name shop --group edge > shop.yaml
+  fleetctl deployment from-compose compose.yaml --name shop --group edge --env TAG=1.4 --waive web.privileged
+  fleetctl deployment from-compose compose.yaml --name shop --group edge --secret DB_PASSWORD=shop-db`;
+
+export function addFromCompose(deployment: Command, runner: CommandRunner): void {
+  const command = deployment.command("from-compose");
+  command.description("print a deployment's manifest, converted from a Compose file")
+    .argument("<file...>", "Compose file; further ones override it")
+    .requiredOption("--name <name>", "the deployment's name", (name) => checkedName(command, "FleetDeployment", name))
+    .requiredOption(
+      "--group <group>",
+      "group whose devices run it; repeatable",
+      (group, groups?: string[]) => collect(checked(command, () => groupName(group, "--group")), groups),
+    )
+    .option("--env <variable=value>", "set a variable, overriding .env; repeatable", collectPair)
+    .option("--env-file <file>", "read this instead of .env; repeatable", collect)
+    .option("--profile <profile>", "include the services of this profile; repeatable", collect)
+    .option("--secret <variable=secret>", "fill [SERVICE.]VARIABLE from a secret instead; repeatable", collectPair)
+    .option("--waive <key>", "do without [SERVICE.]KEY, although that changes the stack; repeatable", collect)
+    .addHelpText("after", HELP)
+    .action((files: string[], options: Omit<ConvertOptions, "files">) =>
+      runner.standalone(fromComposeCommand, { ...options, files })
+    );
+}
+
+function collectPair(text: string, previous?: ReadonlyMap<string, string>): Map<string, string> {
+  const [, name, value = ""] = /^([^=]+)=(.*)$/s.exec(text) ?? [];
+  if (name === undefined) throw new InvalidArgumentError("Expected a name, an equals sign and a value.");
+  return new Map(previous).set(name, value);
+}
+
+/** @throws {FleetError} `E_MANIFEST`, after printing the findings */
+async function fromComposeCommand(options: ConvertOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
+  const { findings, manifest } = await convertCompose(options);
+  const { waive = [] } = options;
+  const isWaived = (finding: Finding) =>
+    finding.kind === "loss" && waiversOf(finding).some((key) => waive.includes(key));
+  const isFatal = (finding: Finding) => finding.kind !== "note" && !isWaived(finding);
+  const linesOf = (some: Finding[]) => [...new Set(some.map((finding) => findingLine(finding, isWaived(finding))))];
+  // The errors come last, where they are seen.
+  const errors = linesOf(findings.filter(isFatal));
+  await terminal.err([...linesOf(findings.filter((finding) => !isFatal(finding))), ...errors].join(""));
+  const used = findings.filter(isWaived).flatMap(waiversOf);
+  for (const key of waive.filter((key) => !used.includes(key))) {
+    await note(terminal, `warning: --waive ${key} waives nothing`);
+  }
+  if (errors.length > 0) {
+    const message = `Cannot convert ${options.files.join(", ")}: ${counted(errors.length, "error")}`;
+    throw new FleetError(message, { code: "E_MANIFEST", failureClass: "policy" });
+  }
+  await terminal.out(yamlText(manifest));
+  return EXIT.ok;
+}
+
+function findingLine(finding: Finding, isWaived: boolean): string {
+  const { kind, message, path, place } = finding;
+  const level = isWaived ? "waived" : kind === "note" ? "note" : "error";
+  const way = kind === "loss" && !isWaived ? ` (or pass --waive ${waiversOf(finding)[0]})` : "";
+  return `${printable([place, level, pathText(path), message + way].filter(Boolean).join(": "))}\n`;
+}

@@ -1,0 +1,267 @@
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { dirname } from "node:path";
+import { unpackFiles } from "../../lib/packed_files.ts";
+import { fleetctl } from "../../testing/fleetctl/run_command.ts";
+import { inTempDir } from "../../testing/temp_files.ts";
+import { EXIT } from "../errors.ts";
+import { readManifest } from "../manifest/read_manifest.ts";
+
+type Files = Record<string, string | Uint8Array>;
+
+async function convertFile(line: string) {
+  const { code, err, out } = await fleetctl(`deployment from-compose ${line} --name shop --group edge`);
+  if (code !== EXIT.ok) assertEquals(out, "");
+  const { inputs: [first], problems } = readManifest("-", new TextEncoder().encode(out));
+  if (code === EXIT.ok) assertEquals(problems, []);
+  return { code, err, containers: first?.input.kind === "FleetDeployment" ? first.input.spec.podmanV0.containers : [] };
+}
+
+/** In `flags`, `@` stands for the project's folder. */
+async function convert(compose: string, files: Files = {}, flags = "") {
+  let result = { code: -1, err: "", containers: [] } as Awaited<ReturnType<typeof convertFile>>;
+  await inTempDir(async (dir) => {
+    for (const [name, content] of Object.entries({ "compose.yaml": compose, ...files })) {
+      await Deno.mkdir(dirname(`${dir}/${name}`), { recursive: true });
+      const bytes = typeof content === "string" ? new TextEncoder().encode(content) : content;
+      await Deno.writeFile(`${dir}/${name}`, bytes, { mode: name.endsWith(".sh") ? 0o700 : 0o600 });
+    }
+    result = await convertFile(`${dir}/compose.yaml ${flags.replaceAll("@", dir)}`);
+  });
+  return result;
+}
+
+/** A project whose one service has these keys. */
+function web(keys: string, rest = ""): string {
+  return `services:\n  web: {image: nginx, restart: always, ${keys}}\n${rest}`;
+}
+
+async function converted(compose: string, files: Files = {}, flags = "") {
+  const { containers: [first, ...others], err } = await convert(compose, files, flags);
+  assert(first !== undefined, err);
+  return { first, others, err };
+}
+
+Deno.test("from-compose converts the example as the guide does", async () => {
+  const { containers, err } = await convertFile("examples/compose/compose.yaml --secret UPLOAD_TOKEN=meter-token");
+  assertEquals(containers[1], {
+    name: "meter",
+    image: "registry.example/site/meter:1.4",
+    env: { BROKER_URL: "mqtt://broker:1883" },
+    secrets: [{ name: "meter-token", env: "UPLOAD_TOKEN" }],
+    networkMode: "deployment",
+    dependsOn: [{ name: "broker", condition: "healthy" }],
+    devices: [{ source: "/dev/ttyUSB0" }],
+  });
+  assertEquals(containers[0]?.healthCheck?.command, ["/bin/sh", "-c", "mosquitto_pub -t health -n"]);
+  assertStringIncludes(err, "compose.yaml:19: note: services.meter.devices[0]: root must grant it");
+  assertStringIncludes(err, "--lowest-port 80");
+});
+
+Deno.test("from-compose carries over how a program runs", async () => {
+  const { first, err } = await converted(web(`
+    entrypoint: "", command: serve --title 'a b', user: 1000, working_dir: /srv/, stop_signal: quit, hostname: shop,
+    stop_grace_period: 20s, shm_size: 1g, mem_limit: 256m, deploy: {replicas: 1, resources: {limits: {cpus: 0.5}}},
+    ulimits: {nproc: 64, nofile: {soft: 1024, hard: 4096}}, cap_add: [cap_net_admin], cap_drop: [ALL], read_only: yes,
+    security_opt: [no-new-privileges], sysctls: [net.core.somaxconn=512], tmpfs: "/run:size=8m,mode=755",
+    extra_hosts: ["host:host-gateway", "six=[::1]"], labels: [tier=front], privileged: false, x-own: 1`));
+  assertEquals(err, "");
+  assertEquals(first, {
+    name: "web",
+    image: "docker.io/library/nginx:latest",
+    entrypoint: ["serve", "--title", "a b"],
+    user: "1000",
+    workingDir: "/srv",
+    networkMode: "deployment",
+    hostname: "shop",
+    extraHosts: [{ name: "host", address: "host-gateway" }, { name: "six", address: "::1" }],
+    stopSignal: "SIGQUIT",
+    stopTimeoutSeconds: 20,
+    limits: { memoryMiB: 256, cpuPercent: 50 },
+    shmSizeMiB: 1_024,
+    ulimits: [{ name: "nproc", soft: 64, hard: 64 }, { name: "nofile", soft: 1_024, hard: 4_096 }],
+    capabilities: { add: ["NET_ADMIN"], drop: ["ALL"] },
+    sysctls: { "net.core.somaxconn": "512" },
+    readOnlyRoot: true,
+    noNewPrivileges: true,
+    labels: { tier: "front" },
+    tmpfs: [{ target: "/run", sizeMiB: 8, mode: "0755" }],
+  });
+});
+
+Deno.test("from-compose reads ports in every form", async () => {
+  const { first } = await converted(web(`ports: [3000, "22:22", "8000-8001:80-81/udp", "[::1]:9000:90",
+    {target: 70, published: "7000", host_ip: 127.0.0.1, mode: host}]`));
+  assertEquals(first.ports, [
+    { containerPort: 3000, hostPort: 3000 },
+    { containerPort: 22, hostPort: 22 },
+    { containerPort: 80, hostPort: 8000, protocol: "udp" },
+    { containerPort: 81, hostPort: 8001, protocol: "udp" },
+    { containerPort: 90, hostPort: 9000, hostIp: "::1" },
+    { containerPort: 70, hostPort: 7000, hostIp: "127.0.0.1" },
+  ]);
+});
+
+Deno.test("from-compose keeps every name of a service, and lets a job finish first", async () => {
+  const { first, others: [database, job] } = await converted(`
+services:
+  app: {image: team/app, restart: unless-stopped, links: ["My_DB:sql"], depends_on: {job: {condition: service_completed_successfully}}}
+  My_DB: {image: "localhost:5000/db", container_name: db1, networks: {default: {aliases: [store]}}}
+  job: {image: docker.io/busybox:1}`);
+  assertEquals(first.dependsOn, [{ name: "my-db" }, { name: "job", condition: "completed" }]);
+  assertEquals([database?.name, database?.aliases], ["my-db", ["My_DB", "db1", "store", "sql"]]);
+  assertEquals([first.restartPolicy, job?.restartPolicy], [undefined, "on-failure"]);
+  assertEquals(
+    [first.image, database?.image, job?.image],
+    ["docker.io/team/app:latest", "localhost:5000/db:latest", "docker.io/library/busybox:1"],
+  );
+});
+
+Deno.test("from-compose ranks variables as Compose does, and keeps numbers as written", async () => {
+  const { first, err } = await converted(
+    web(`env_file: [a.env, {path: raw.env, format: raw}, {path: none.env, required: false}],
+      environment: {B: 1.10, UMASK: 022, ON: true, C: "$C", D: "$D", PASSED: null, ABSENT: null, E: "$UNSET"}`),
+    { ".env": "C=file\nD=file\nPASSED=$D", "a.env": "A=${C}!\nB=lost", "raw.env": 'RAW="$C"\r\n' },
+    "--env D=flag",
+  );
+  assertEquals(first.env, {
+    A: "file!",
+    B: "1.10",
+    RAW: '"$C"',
+    UMASK: "022",
+    ON: "true",
+    C: "file",
+    D: "flag",
+    PASSED: "flag",
+    E: "",
+  });
+  assertStringIncludes(err, "environment.ABSENT: has no value");
+  assertStringIncludes(err, "UNSET is not set");
+});
+
+Deno.test("from-compose merges anchors, extends and override files, and follows profiles", async () => {
+  const compose = `
+x-common: &common {restart: always, user: app}
+services:
+  web: {<<: *common, extends: {file: base/base.yaml, service: base}, command: [b], environment: [B=$$2], ports: ["81:81"]}
+  debug: {extends: web, profiles: [debug], network_mode: host}`;
+  const files = {
+    "base/base.yaml": `services: {base: {image: nginx, command: [a], environment: {A: 1, B: 1}, ports: ["80:80"],
+      volumes: ["./conf:/conf:ro", "/old:/data"]}}`,
+    "base/conf": "beside the base",
+    "override.yaml": `services: {web: {image: "nginx:2", ports: ["81:81"], volumes: ["/new:/data"]}}`,
+  };
+  const { first, others, err } = await converted(compose, files, "@/override.yaml");
+  assertEquals([first.image, first.user, first.command], ["docker.io/library/nginx:2", "app", ["b"]]);
+  assertEquals([first.env, first.ports?.map(({ hostPort }) => hostPort)], [{ A: "1", B: "$2" }, [80, 81]]);
+  assertEquals(first.files, [{ target: "/conf", content: "beside the base" }]);
+  assertEquals([first.volumes, others], [[{ type: "bind", source: "/new", target: "/data" }], []]);
+  assertStringIncludes(err, "pass --profile debug");
+  assertEquals((await converted(compose, files, "--profile debug")).others[0]?.env, first.env);
+});
+
+Deno.test("from-compose carries the project's files, and gives what is written a volume", async () => {
+  const { first } = await converted(
+    web(
+      `volumes: ["./conf/:/etc/app/:ro", "./site:/site", "./data:/data", "~/media:/media", "db:/db", "kept:/kept", /cache,
+        "/dev/bus/usb:/dev/bus/usb", {type: tmpfs, target: /tmp, tmpfs: {size: 1048576}}],
+      configs: [{source: motd, target: /etc/motd, mode: 0440, uid: "7"}]`,
+      "volumes: {db: null, kept: {name: old}, unused: {driver: nfs}}\nconfigs: {motd: {content: hello}}",
+    ),
+    { "conf/sub/run.sh": "exit", "conf/icon": Uint8Array.of(0, 255), "site/index": "\ufeffa\r\n", "data/.gitkeep": "" },
+  );
+  assertEquals(first.files, [
+    { target: "/etc/app/icon", base64: "AP8=" },
+    { target: "/etc/app/sub/run.sh", mode: "0755", content: "exit" },
+    { target: "/site/index", content: "\ufeffa\r\n" },
+    { target: "/etc/motd", mode: "0440", uid: 7, content: "hello" },
+  ]);
+  assertEquals(
+    first.volumes?.map(({ source }) => source),
+    ["shop_site", "shop_data", "shop_home_media", "shop_db", "old", "shop_web_cache"],
+  );
+  assertEquals([first.devices, first.tmpfs], [[{ source: "/dev/bus/usb" }], [{ target: "/tmp", sizeMiB: 1 }]]);
+});
+
+Deno.test("from-compose lets one service read the folder that another writes", async () => {
+  const { first, others } = await converted(
+    web(`volumes: ["./out:/in:ro"]`, `  job: {image: a, volumes: ["./out:/out"]}`),
+  );
+  assertEquals([first, ...others].map(({ volumes }) => volumes?.[0]?.source), ["shop_out", "shop_out"]);
+});
+
+Deno.test("from-compose packs a folder that would not fit otherwise", async () => {
+  const content = "channel = 1\n".repeat(1_000);
+  const files = Object.fromEntries(Array.from({ length: 20 }, (_, index) => [`conf/${index}`, content]));
+  const { first } = await converted(web(`volumes: ["./conf:/conf:ro"]`), files);
+  const unpacked = unpackFiles(first.packedFiles ?? "", "");
+  assertEquals([first.files, unpacked.length, unpacked[0]], [undefined, 20, { target: "/conf/0", content }]);
+});
+
+Deno.test("from-compose points out passwords without repeating them, and reads no secret", async () => {
+  const { first, err } = await converted(
+    web(
+      `environment: [DB_PASSWORD=hunter2, "URL=sql://app:hunter2@db", PASSWORD_FILE=/run/secrets/db, TOKEN=hunter2],
+      secrets: [db, {source: tls, target: /etc/key}], volumes: ["./app.ini:/app.ini:ro"]`,
+      "secrets: {db: {file: ./missing}, tls: {external: true, name: site-key}}",
+    ),
+    { "app.ini": "[db]\npassword = hunter2" },
+    "--secret web.TOKEN=token --secret TYPO=other",
+  );
+  assertEquals(first.secrets, [{ name: "db" }, { name: "site-key", target: "/etc/key" }, {
+    name: "token",
+    env: "TOKEN",
+  }]);
+  assertEquals(err.match(/\S+(?= looks like a| seems to hold a)/g), ["DB_PASSWORD", "URL", "/app.ini"]);
+  assertStringIncludes(err, "--secret TYPO matches no variable");
+  assert(!err.includes("hunter2"));
+});
+
+Deno.test("from-compose fails on a key that changes the stack, until it is waived", async () => {
+  const other = "  db: {image: redis, restart: always}";
+  const losses: [keys: string, waiver: string, message: string, rest?: string][] = [
+    ["privileged: true", "web.privileged", "never privileged"],
+    ["enviroment: {A: b}", "web.enviroment", "did you mean environment?"],
+    ["deploy: {resources: {limits: {pids: 9}}}", "web.deploy", "limits.pids: has no counterpart"],
+    ["stop_grace_period: 2m", "web.stop_grace_period", "is 120 s"],
+    ["cap_add: [SYS_ADMIN]", "web.cap_add", "SYS_ADMIN"],
+    ["sysctls: {vm.swappiness: 1}", "web.sysctls", "net.*"],
+    ["volumes: ['/var/run/docker.sock:/s']", "web.volumes", "control the engine"],
+    ["volumes: ['/:/host:ro']", "web.volumes", "no container may mount"],
+    ["volumes: ['./app.conf:/app.conf']", "web.volumes", "app.conf is not in the project"],
+    ["volumes: ['$PWD/db:/db']", "web.volumes", "PWD is not set"],
+    ["network_mode: 'service:db'", "web.network_mode", "cannot share", other],
+    ["networks: [front]", "web.networks", "web and db would reach each other", other],
+    ["networks: {lan: {ipv4_address: 10.0.0.2}}", "web.networks", "Podman chooses"],
+    ["networks: [lan]", "networks.lan", "always has a way out", "networks: {lan: {internal: true}}"],
+    ["depends_on: {db: {condition: service_healthy}}", "web.depends_on", "give db a healthcheck", other],
+    ["", "own.build", "would be left out", "  own: {build: .}"],
+  ];
+  for (const [keys, waiver, message, rest] of losses) {
+    const refused = await convert(web(keys, rest));
+    assertEquals(refused.code, EXIT.badDocument, keys);
+    for (const part of [message, `--waive ${waiver})`]) assertStringIncludes(refused.err, part);
+    assertStringIncludes((await converted(web(keys, rest), {}, `--waive ${waiver}`)).err, ": waived: ");
+  }
+});
+
+Deno.test("from-compose names the cause of a wrong file, which no waiver excuses", async () => {
+  const wrong: [compose: string, message: string][] = [
+    ["web:\n  image: nginx", "has no services"],
+    ["services:\n  web:\n  \u00a0\u00a0image: nginx", "compose.yaml:3: has a no-break space"],
+    ["services: {web: {}}", "services.web: has no image"],
+    [web("ports: ['1-2:1-3']"), "compose.yaml:2: error: services.web.ports[0]: has ranges of different lengths"],
+    [web("ports: ['70000:80']"), "services.web: in the manifest, ports[0].hostPort: is 70000"],
+    [web("user: '${ID:?}'"), "needs a value for ID"],
+    [web("env_file: none.env"), "there is no file"],
+    [web("extends: web"), "leads in a circle"],
+    [web("depends_on: [db]"), "db is not a service"],
+    [web("volumes: ['db:/db']"), "not under the top-level volumes"],
+    [web("healthcheck: often"), "must be a mapping"],
+    [web("", "  Web: {image: nginx}"), "is the name of another container too"],
+  ];
+  for (const [compose, message] of wrong) {
+    const { code, err } = await convert(compose, {}, "--waive ports --waive volumes");
+    assertStringIncludes(err, message);
+    assertEquals(code, EXIT.badDocument);
+  }
+});

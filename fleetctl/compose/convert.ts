@@ -1,0 +1,163 @@
+/**
+ * Converts a Compose project to a `FleetDeployment`.
+ *
+ * The parts only translate. Whether the result is valid is decided by the decoder that `apply` uses.
+ *
+ * @module
+ */
+import { accepts } from "../../contracts/codec.ts";
+import { labels } from "../../contracts/formats.ts";
+import { WORKLOAD_MAX_BYTES } from "../../contracts/limits.ts";
+import { API_VERSION } from "../../contracts/resource.ts";
+import { type ContainerFile, packFiles } from "../../lib/packed_files.ts";
+import { decodeManifest } from "../manifest/decode_manifest.ts";
+import { environmentOf } from "./environment.ts";
+import type { Field } from "./field.ts";
+import type { Finding } from "./findings.ts";
+import { mountedBy, mountsOf } from "./mounts.ts";
+import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
+import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
+import { type ProjectOptions, readProject } from "./project.ts";
+import { truth } from "./units.ts";
+import { reportUnread } from "./unsupported.ts";
+
+export interface ConvertOptions extends ProjectOptions {
+  readonly name: string;
+  readonly group: readonly string[];
+  /** The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE`. */
+  readonly secret?: ReadonlyMap<string, string>;
+  readonly waive?: readonly string[];
+}
+
+const CONDITIONS = new Map([
+  ["service_started", undefined],
+  ["service_healthy", "healthy"],
+  ["service_completed_successfully", "completed"],
+]);
+
+/** The manifest counts only if no finding is an error, and all losses are waived. */
+export async function convertCompose(options: ConvertOptions): Promise<{ manifest: unknown; findings: Finding[] }> {
+  const findings: Finding[] = [];
+  const { root, services: selected } = await readProject(options, findings);
+  const services = selected.filter((service) => isKept(service, options.waive ?? []));
+  const mounts = services.map(mountsOf);
+  const context = { deployment: options.name, root, mounts: mounts.flat() };
+  const containers = [];
+  for (const [index, service] of services.entries()) {
+    containers.push({
+      name: containerNameOf(service.key),
+      ...programOf(service),
+      ...await environmentOf(service, root, options.secret ?? new Map()),
+      ...networkOf(service, services),
+      dependsOn: dependenciesOf(service, services, root),
+      ...lifecycleOf(service),
+      ...resourcesOf(service),
+      ...rightsOf(service),
+      labels: labelsOf(service),
+      ...await mountedBy(service, mounts[index] ?? [], context),
+    });
+  }
+  for (const key of options.secret?.keys() ?? []) {
+    const isUsed = containers.some(({ secrets }, index) =>
+      secrets.some(({ env }) => key === env || key === `${services[index]?.key}.${env}`)
+    );
+    if (!isUsed) root.note(`--secret ${key} matches no variable`);
+  }
+  checkNetworks(root.get("networks"), services);
+  for (const section of ["volumes", "configs", "secrets"]) root.get(section).settleUnused();
+  reportUnread(root);
+
+  const manifest = {
+    apiVersion: API_VERSION,
+    kind: "FleetDeployment",
+    metadata: { name: options.name },
+    spec: {
+      allowedGroups: options.group,
+      targetSelector: {},
+      podmanV0: { containers: packed(containers.map(pruned)) },
+    },
+  };
+  // After an error, the decoder would only repeat it in other words.
+  if (!findings.some(({ kind }) => kind === "error")) validate(manifest, services, root);
+  return { manifest, findings };
+}
+
+/** A service without an image can only be left out. Until that is waived it stays, so that its other keys are reported. */
+function isKept(service: Field, waivers: readonly string[]): boolean {
+  if (!service.get("build").isSet || service.get("image").isSet) return true;
+  service.get("build").loss("devices build nothing, so the service would be left out; push an image, and name it");
+  if (!waivers.includes("build") && !waivers.includes(`${service.key}.build`)) return true;
+  service.settle();
+  return false;
+}
+
+function dependenciesOf(service: Field, services: readonly Field[], root: Field) {
+  const links = linksOf(service).map(({ field, name }) => ({ field, name, condition: undefined, isRequired: true }));
+  const listed = service.get("depends_on").pairs().map((field) => {
+    if (field.get("restart").read(truth)) {
+      field.get("restart").note(`a change of ${field.key} does not restart this one`);
+    }
+    const condition = field.get("condition").read((name) => {
+      if (!CONDITIONS.has(name)) throw new SyntaxError(`must be one of ${[...CONDITIONS.keys()].join(", ")}`);
+      return CONDITIONS.get(name);
+    });
+    return { field, name: field.key, condition, isRequired: field.get("required").read(truth) ?? true };
+  });
+  const dependencies = new Map([...links, ...listed].map((dependency) => [dependency.name, dependency]));
+  return [...dependencies.values()].flatMap(({ condition, field, isRequired, name }) => {
+    const other = services.find(({ key }) => key === name);
+    if (other === undefined) {
+      if (!isRequired) field.note(`is left out, since ${name} is`);
+      else if (root.get("services").get(name).isSet) field.loss(`${name} is left out, so nothing would wait for it`);
+      else field.error(`${name} is not a service`);
+      return [];
+    }
+    if (condition === "healthy" && healthCheckOf(other.get("healthcheck")) === undefined) {
+      field.loss(
+        `the image's own check is not used, so this would wait only for the start; give ${name} a healthcheck`,
+      );
+      return { name: containerNameOf(name) };
+    }
+    return { name: containerNameOf(name), condition };
+  });
+}
+
+function labelsOf(service: Field): Record<string, string> {
+  const carried = service.get("labels").pairs().filter((field) => {
+    if (field.key.startsWith("io.balena.features.")) {
+      return field.loss("only balena's supervisor grants this; remove it");
+    }
+    return accepts(labels, { [field.key]: field.text() ?? "" }) ||
+      field.note("is left out: it is not a valid label here, and no container could read it");
+  });
+  return Object.fromEntries(carried.map((field) => [field.key, field.text() ?? ""]));
+}
+
+/** Leaves out the members that say nothing. */
+function pruned<T extends object>(value: T): Partial<T> {
+  const members = Object.entries(value).flatMap(([key, member]) => {
+    const inner = typeof member === "object" && !Array.isArray(member) ? pruned(member) : member;
+    return inner === undefined || typeof inner === "object" && Object.keys(inner).length === 0 ? [] : [[key, inner]];
+  });
+  return Object.fromEntries(members);
+}
+
+/** Files stay readable while they fit. Otherwise those of whole containers are packed, the largest first. */
+function packed(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
+  const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
+  for (const container of containers.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
+    if (container.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;
+    container.packedFiles = packFiles(container.files);
+    delete container.files;
+  }
+  return containers;
+}
+
+function validate(manifest: unknown, services: readonly Field[], root: Field): void {
+  if (services.length === 0) return root.get("services").error("none is left to run");
+  const decoded = decodeManifest(manifest);
+  for (const { message } of decoded.ok ? [] : decoded.problems) {
+    const [, index, problem] = /^spec\.podmanV0\.containers\[(\d+)\]\.(.*)/s.exec(message) ?? [];
+    (services[Number(index)] ?? root.get("services")).error(`in the manifest, ${problem ?? message}`);
+  }
+}

@@ -1,0 +1,90 @@
+/**
+ * Converts a service's variables and secrets, and points out passwords that would end up in the manifest.
+ *
+ * @module
+ */
+import { relative, resolve } from "node:path";
+import { shell } from "../../lib/shell_command.ts";
+import type { Field } from "./field.ts";
+import { statIfPresent } from "./local_files.ts";
+import { readEnvFile } from "./project.ts";
+import { truth } from "./units.ts";
+
+const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
+/** A private key, a login in a URL, or a setting such as `password = …` or `--token=…`. */
+const SECRET_TEXT_REGEXP =
+  /PRIVATE KEY-----|:\/\/[^\s/:@]*:[^\s/@]+@|^[^#\n]{0,80}(?:password|secret|token)"? ?[=:] ?["']?[^\s"'$]/im;
+
+export function holdsPassword(text: string): boolean {
+  return SECRET_TEXT_REGEXP.test(text);
+}
+
+/** @param delivered The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE` */
+export async function environmentOf(service: Field, root: Field, delivered: ReadonlyMap<string, string>) {
+  const variables = new Map<string, { field: Field; value: () => string | undefined }>();
+  const fromFiles = new Map<string, string>();
+  for (const field of service.get("env_file").items()) {
+    for (const [name, value] of await envFileOf(field, fromFiles)) {
+      fromFiles.set(name, value);
+      variables.set(name, { field, value: () => value });
+    }
+  }
+  for (const field of service.get("environment").pairs()) {
+    variables.set(field.key, { field, value: () => field.isSet ? field.text() : passedOn(field) });
+  }
+
+  const env = new Map<string, string>();
+  const secrets: { name: string; env?: string }[] = service.get("secrets").items().map((item) =>
+    mountedSecret(item, root.get("secrets"))
+  );
+  for (const [name, { field, value }] of variables) {
+    const secret = delivered.get(`${service.key}.${name}`) ?? delivered.get(name);
+    if (secret !== undefined) secrets.push({ name: secret, env: name });
+    const text = secret === undefined ? value() : undefined;
+    if (text === undefined) continue;
+    env.set(name, text);
+    if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || holdsPassword(text)) {
+      const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
+      field.note(
+        `${name} looks like a password, and manifests are not secret; ` +
+          `run '${shell`fleetctl secret set ${suggested}`}' and pass --secret ${name}=${suggested}`,
+      );
+    }
+  }
+  return { env: Object.fromEntries(env), secrets };
+}
+
+/** A name without a value takes the project's. */
+function passedOn(field: Field): string | undefined {
+  return field.file.variables.get(field.key) ??
+    field.note(`has no value, so it is not set; pass --env ${field.key}=VALUE`);
+}
+
+async function envFileOf(item: Field, earlier: ReadonlyMap<string, string>): Promise<Map<string, string>> {
+  const name = (item.isMapping ? item.get("path") : item).text() ?? "";
+  const isRequired = !item.isMapping || (item.get("required").read(truth) ?? true);
+  const isRaw = item.isMapping && item.get("format").text() === "raw";
+  const path = relative(".", resolve(item.file.folder, name));
+  if ((await statIfPresent(path))?.isFile) {
+    const outer = { ...item.variables, get: (name: string) => item.variables.get(name) ?? earlier.get(name) };
+    return await readEnvFile(path, outer, isRaw ? parseRaw : undefined);
+  }
+  if (isRequired) item.error(`there is no file ${path}`);
+  return new Map();
+}
+
+/** The format of `docker run --env-file`: no quotes, and no variables. */
+function parseRaw(text: string): Map<string, string> {
+  return new Map([...text.matchAll(/^[ \t]*([^\s#=]+)=(.*)/gm)].map(([, name = "", value = ""]) => [name, value]));
+}
+
+function mountedSecret(item: Field, declared: Field) {
+  const source = (item.isMapping ? item.get("source") : item).text() ?? "";
+  // The value is never read here, wherever Compose would find it.
+  const declaration = declared.get(source).settle();
+  if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
+  const name = declaration.get("name").text() ?? source;
+  item.note(`the value stays out of the manifest; deliver it with '${shell`fleetctl secret set ${name}`}'`);
+  const target = resolve("/run/secrets", (item.isMapping ? item.get("target").text() : undefined) ?? source);
+  return { name, target: target === `/run/secrets/${name}` ? undefined : target };
+}

@@ -1,0 +1,204 @@
+/**
+ * A value of a Compose project, which merges and interpolates itself as it is read.
+ *
+ * A field remembers which of its keys were asked for. The others are reported at the end, so no key can be dropped
+ * silently, not even one that Compose gains later.
+ *
+ * @module
+ */
+import { type Finding, pathText } from "./findings.ts";
+import { interpolate } from "./variables.ts";
+
+export interface ComposeFile {
+  readonly name: string;
+  /** Where its relative paths start. */
+  readonly folder: string;
+  readonly variables: ReadonlyMap<string, string>;
+  readonly lineOf: (path: string) => number;
+}
+
+/** A value as one file has it. Override files and `extends` give a field several, of which the last is the strongest. */
+export interface Layer {
+  readonly value: unknown;
+  readonly file: ComposeFile;
+  readonly path: Finding["path"];
+}
+
+/** Locating a finding walks the file, and nobody reads more than these. */
+const LOCATED_MAX = 500;
+
+export class Field {
+  /** The keys that were asked for. */
+  readonly #members = new Map<string, Field>();
+  #items: Field[] | undefined;
+  #isSettled = false;
+
+  constructor(readonly path: Finding["path"], readonly layers: readonly Layer[], readonly findings: Finding[]) {}
+
+  get key(): string {
+    return String(this.path.at(-1));
+  }
+
+  /** The value as written, before interpolation. Undefined if it is absent or null. */
+  get written(): unknown {
+    return this.layers.at(-1)?.value ?? undefined;
+  }
+
+  get isSet(): boolean {
+    return this.written !== undefined;
+  }
+
+  get isMapping(): boolean {
+    return isMapping(this.written);
+  }
+
+  /** The file that gave the value. */
+  get file(): ComposeFile {
+    const layer = this.layers.at(-1);
+    if (layer === undefined) throw new TypeError(`${pathText(this.path)} is in no file`);
+    return layer.file;
+  }
+
+  get(key: string): Field {
+    if (this.#members.size === 0 && this.isSet && !this.isMapping) this.error("must be a mapping of keys to values");
+    const member = this.#members.get(key) ?? this.#child(key, this.layers.flatMap((layer) => below(layer, key)));
+    this.#members.set(key, member);
+    return member;
+  }
+
+  /** All members of a mapping whose keys are names. */
+  members(): Field[] {
+    if (this.isSet && !this.isMapping) this.error("must be a mapping of keys to values");
+    return this.#keys().map((key) => this.get(key));
+  }
+
+  /** The items of all layers' lists. A single value counts as a list of one. */
+  items(): Field[] {
+    return this.#items ??= this.layers.flatMap(itemsOf).map((layer, index) => this.#child(index, [layer]));
+  }
+
+  /** The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`. */
+  pairs(separator = /=/): Field[] {
+    const pairs = new Map<string, Layer[]>();
+    const add = (key: string, layers: Layer[]) => pairs.set(key, [...pairs.get(key) ?? [], ...layers]);
+    for (const item of this.layers.flatMap(itemsOf)) {
+      if (isMapping(item.value)) {
+        for (const key of Object.keys(item.value)) add(key, below(item, key));
+        continue;
+      }
+      const text = new Field(item.path, [item], this.findings).text();
+      if (text === undefined) continue;
+      const at = text.search(separator);
+      // The value is interpolated already.
+      const value = at < 0 ? null : text.slice(at + 1).replaceAll("$", () => "$$");
+      add(at < 0 ? text : text.slice(0, at), [{ ...item, value }]);
+    }
+    for (const [key, layers] of pairs) if (!this.#members.has(key)) this.#members.set(key, this.#child(key, layers));
+    return [...this.#members.values()];
+  }
+
+  /** Only the strongest layer, for a list that replaces others instead of extending them. */
+  strongest(): Field {
+    return new Field(this.path, this.layers.slice(-1), this.findings);
+  }
+
+  /** Puts `bases` beneath a member, which then inherits from them. */
+  extend(key: string, bases: readonly Layer[]): Field {
+    const member = this.#child(key, [...bases, ...this.get(key).layers]);
+    this.#members.set(key, member);
+    return member;
+  }
+
+  text(): string | undefined {
+    return this.read((text) => text);
+  }
+
+  texts(): string[] {
+    return [...new Set(this.items().flatMap((item) => item.text() ?? []))];
+  }
+
+  /** Interpolates and parses a scalar. A `SyntaxError` becomes a finding, and the result is then undefined. */
+  read<T>(parse: (text: string) => T): T | undefined {
+    if (!this.isSet) return undefined;
+    if (typeof this.written === "object") return this.error("must be a single value, not a list or a mapping");
+    return this.attempt(() => parse(interpolate(String(this.written), this.variables)));
+  }
+
+  attempt<T>(work: () => T): T | undefined {
+    try {
+      return work();
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      return this.error(error.message);
+    }
+  }
+
+  get variables() {
+    // An empty variable turns `${DATA}/db` into another path, which would go unnoticed.
+    const kind = this.path[2] === "volumes" ? "loss" : "note";
+    return {
+      get: (name: string) => this.file.variables.get(name),
+      onUnset: (name: string) => this.#report(kind, `${name} is not set, so it is empty; pass --env ${name}=VALUE`),
+    };
+  }
+
+  note(message: string): undefined {
+    return this.#report("note", message);
+  }
+
+  loss(message: string): undefined {
+    return this.#report("loss", message);
+  }
+
+  error(message: string): undefined {
+    return this.#report("error", message);
+  }
+
+  /** Declares that the keys below need no findings of their own. */
+  settle(): this {
+    this.#isSettled = true;
+    return this;
+  }
+
+  /** Declares that the members which nobody asked for need no findings, like declarations that no service uses. */
+  settleUnused(): void {
+    for (const key of this.#keys()) if (!this.#members.has(key)) this.get(key).settle();
+  }
+
+  /** The keys that nobody asked for, each with those that were asked for beside it. `x-` keys are the author's own. */
+  unread(): { field: Field; known: string[] }[] {
+    if (this.#isSettled) return [];
+    const known = [...this.#members.keys()];
+    const inner = [...this.#members.values(), ...this.#items ?? []].flatMap((field) => field.unread());
+    const keys = this.#items === undefined ? this.#keys() : [];
+    const own = keys.filter((key) => !this.#members.has(key) && !key.startsWith("x-"));
+    return [...own.map((key) => ({ field: this.get(key), known })), ...inner];
+  }
+
+  #keys(): string[] {
+    return [...new Set(this.layers.flatMap(({ value }) => isMapping(value) ? Object.keys(value) : []))];
+  }
+
+  #child(step: string | number, layers: readonly Layer[]): Field {
+    return new Field([...this.path, step], layers, this.findings);
+  }
+
+  #report(kind: Finding["kind"], message: string): undefined {
+    const { file, path = [] } = this.layers.at(-1) ?? {};
+    const line = this.findings.length < LOCATED_MAX ? file?.lineOf(pathText(path)) : undefined;
+    this.findings.push({ kind, place: [file?.name, line].filter(Boolean).join(":"), path: this.path, message });
+  }
+}
+
+function isMapping(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+
+function below({ value, file, path }: Layer, key: string): Layer[] {
+  return isMapping(value) && Object.hasOwn(value, key) ? [{ value: value[key], file, path: [...path, key] }] : [];
+}
+
+function itemsOf(layer: Layer): Layer[] {
+  if (!Array.isArray(layer.value)) return layer.value === null ? [] : [layer];
+  return layer.value.map((value, index) => ({ ...layer, value, path: [...layer.path, index] }));
+}

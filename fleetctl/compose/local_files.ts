@@ -1,0 +1,66 @@
+/**
+ * Reads the files and folders beside a Compose file into a container's `files`.
+ *
+ * @module
+ */
+import { Buffer, isUtf8 } from "node:buffer";
+import { join, posix, relative } from "node:path";
+import { FILE_MAX_CHARS, FILES_MAX } from "../../contracts/container_settings.ts";
+import { errorText } from "../../contracts/errors.ts";
+import type { ContainerFile } from "../../lib/packed_files.ts";
+import { inputError } from "../../lib/program.ts";
+import { readInput } from "../manifest/read_input.ts";
+import type { Field } from "./field.ts";
+
+/** These only keep a folder in Git. */
+const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
+const TOO_MUCH = "put it into the image, or use a named volume if it is data";
+
+export async function statIfPresent(path: string): Promise<Deno.FileInfo | undefined> {
+  try {
+    return await Deno.stat(path);
+  } catch (error) {
+    if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return undefined;
+    throw inputError(`Cannot read ${path}: ${errorText(error)}`, error);
+  }
+}
+
+/** The files at or below `path`. What cannot be carried is reported on `field`. */
+export async function readLocalFiles(path: string, target: string, field: Field): Promise<ContainerFile[]> {
+  const files: ContainerFile[] = [];
+  for await (const found of walk(path, await Deno.stat(path))) {
+    const shown = relative(field.file.folder, found.path);
+    if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
+    if (!found.info.isFile) {
+      if (found.info.isDirectory) field.note(`${shown} is left out, since it holds no file`);
+      else field.loss(`${shown} is a link or a special file; replace it with a copy`);
+      continue;
+    }
+    const bytes = Buffer.from(await readInput(found.path, FILE_MAX_CHARS));
+    const isText = isUtf8(bytes) && !bytes.includes(0);
+    const maxBytes = isText ? FILE_MAX_CHARS : FILE_MAX_CHARS / 4 * 3;
+    if (bytes.length > maxBytes) {
+      field.loss(`${shown} has ${found.info.size} bytes, at most ${maxBytes}; ${TOO_MUCH}`);
+      continue;
+    }
+    files.push({
+      target: posix.join(target, relative(path, found.path)),
+      // As in Git, so that the manifest does not depend on anybody's umask.
+      ...((found.info.mode ?? 0) & 0o100 ? { mode: "0755" } : {}),
+      ...(isText ? { content: bytes.toString() } : { base64: bytes.toString("base64") }),
+    });
+  }
+  return files;
+}
+
+/** Yields files and empty subfolders by name, and follows no link. */
+async function* walk(
+  path: string,
+  info: Deno.FileInfo,
+  depth = 0,
+): AsyncGenerator<{ path: string; info: Deno.FileInfo }> {
+  const entries = info.isDirectory ? await Array.fromAsync(Deno.readDir(path), ({ name }) => name) : [];
+  const names = entries.filter((name) => !GIT_NAMES.includes(name)).sort();
+  if (!info.isDirectory || names.length === 0 && depth > 0) yield { path, info };
+  for (const name of names) yield* walk(join(path, name), await Deno.lstat(join(path, name)), depth + 1);
+}

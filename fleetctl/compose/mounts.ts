@@ -1,0 +1,251 @@
+/**
+ * Converts what a service mounts: volumes, paths, configs, tmpfs and devices.
+ *
+ * An absolute path means the device. A relative one means the project's folder, which no device has: its files travel
+ * in the manifest, and a named volume keeps what containers write there.
+ *
+ * @module
+ */
+import { posix, relative, resolve } from "node:path";
+import { defined } from "../../contracts/defined.ts";
+import type { Volume, WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { exposedPath, exposureText } from "../../contracts/workload_rules.ts";
+import type { ContainerFile } from "../../lib/packed_files.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { holdsPassword } from "./environment.ts";
+import type { Field } from "./field.ts";
+import { readLocalFiles, statIfPresent } from "./local_files.ts";
+import { decimal, fileMode, mebibytes, numericMode, truth } from "./units.ts";
+
+/** An item of a service's `volumes`. */
+export interface Mount {
+  readonly field: Field;
+  /** `local` is a path in the project or under `~`. */
+  readonly kind: "volume" | "device path" | "local" | "tmpfs";
+  /** Empty for an anonymous volume. A local path is absolute, or begins with `~`. */
+  readonly source: string;
+  readonly target: string;
+  readonly readOnly: boolean;
+}
+
+export interface MountContext {
+  readonly deployment: string;
+  readonly root: Field;
+  /** Those of all services. */
+  readonly mounts: readonly Mount[];
+}
+
+type Mounted = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
+
+/** Every device has these. */
+const STANDARD_PATH_REGEXP = /^\/(?:etc\/(?:localtime|timezone)$|(?:proc|sys|tmp)(?:\/|$))/;
+const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
+/** SELinux labels and macOS caching, which change nothing on a Debian device, and the defaults. */
+const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
+
+/** Of two mounts with one target, the later wins. */
+export function mountsOf(service: Field): Mount[] {
+  const mounts = service.get("volumes").items().flatMap((field) => field.attempt(() => parseMount(field)) ?? []);
+  const winners = [...new Map(mounts.map((mount) => [mount.target, mount])).values()];
+  for (const mount of mounts) if (!winners.includes(mount)) mount.field.settle();
+  return winners;
+}
+
+function parseMount(field: Field): Mount {
+  const { readOnly, source, target, type } = field.isMapping ? longMount(field) : shortMount(field);
+  if (!target.startsWith("/")) throw new SyntaxError("needs an absolute path in the container");
+  const mount = { field, source, target: posix.resolve(target), readOnly };
+  if (type === "volume" || type === "tmpfs") return { ...mount, kind: type };
+  if (type !== "bind") throw new SyntaxError("must have the type bind, volume or tmpfs");
+  if (source === "") throw new SyntaxError("needs a source");
+  if (source.startsWith("/")) return { ...mount, kind: "device path", source: posix.resolve(source) };
+  const path = source.startsWith("~") ? posix.join(source, ".") : resolve(field.file.folder, source);
+  return { ...mount, kind: "local", source: path.replace(/\/$/, "") };
+}
+
+function shortMount(field: Field) {
+  const text = field.text() ?? "";
+  if (/^(?:[A-Za-z]:|\.+)\\/.test(text)) throw new SyntaxError("is a Windows path; write a relative one, with slashes");
+  const [source = "", target = "", options = "rw", ...rest] = text.includes(":") ? text.split(":") : ["", text];
+  if (rest.length > 0 || text.startsWith(":")) throw new SyntaxError("must be [SOURCE:]TARGET[:OPTIONS]");
+  for (const option of options.split(",").filter((option) => !PLAIN_OPTIONS.includes(option))) {
+    field.loss(`the option ${option} has no counterpart in a deployment; remove it`);
+  }
+  return {
+    type: /^[./~]/.test(source) ? "bind" : "volume",
+    source,
+    target,
+    readOnly: options.split(",").includes("ro"),
+  };
+}
+
+function longMount(field: Field) {
+  // `mountedBy` says what becomes of a missing folder.
+  for (const key of ["create_host_path", "selinux"]) field.get("bind").get(key);
+  field.get("volume");
+  const [type = "", source = "", target = ""] = ["type", "source", "target"].map((key) => field.get(key).text());
+  return { type, source, target, readOnly: field.get("read_only").read(truth) ?? false };
+}
+
+export async function mountedBy(service: Field, own: readonly Mount[], context: MountContext): Promise<Mounted> {
+  const parts: Mounted[] = [];
+  for (const mount of own) parts.push(await convertMount(mount, service, context));
+  for (const item of service.get("configs").items()) parts.push({ files: await configFiles(item, context.root) });
+  parts.push({ tmpfs: service.get("tmpfs").items().flatMap((item) => item.attempt(() => shortTmpfs(item)) ?? []) });
+  parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
+  const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
+  // Without devices it stays unread, and is reported as a loss.
+  if (devices.length > 0 && service.get("device_cgroup_rules").isSet) {
+    service.get("device_cgroup_rules").note("is not needed: root's grant opens the devices that the service mounts");
+  }
+  return {
+    volumes: parts.flatMap(({ volumes = [] }) => volumes),
+    files: lastByTarget(parts.flatMap(({ files = [] }) => files)),
+    tmpfs: lastByTarget(parts.flatMap(({ tmpfs = [] }) => tmpfs)),
+    devices,
+  };
+}
+
+function lastByTarget<T extends { target?: string; source?: string }>(items: readonly T[]): T[] {
+  return [...new Map(items.map((item) => [item.target ?? item.source, item])).values()];
+}
+
+async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<Mounted> {
+  const { field, kind, source, target } = mount;
+  if (kind === "local") return await localMount(mount, context);
+  if (kind === "device path") return devicePathMount(mount);
+  if (kind === "tmpfs") {
+    const options = field.get("tmpfs");
+    const [sizeMiB, mode] = [options.get("size").read(mebibytes), options.get("mode").read(numericMode)];
+    return { tmpfs: [defined({ target, sizeMiB, mode })] };
+  }
+  if (source === "") return volume(mount, "named", volumeName(context.deployment, service.key + target));
+  const declared = context.root.get("volumes").get(source);
+  if (declared.layers.length === 0) field.error(`names ${source}, which is not under the top-level volumes`);
+  const isExternal = declared.get("external").read(truth);
+  if ((declared.get("driver").text() ?? "local") !== "local") {
+    declared.get("driver").loss("devices have only local volumes; mount the storage on the device, and name its path");
+  }
+  const name = declared.get("name").text() ?? (isExternal ? source : `${context.deployment}_${source}`);
+  if (isExternal) declared.get("external").note(`a device that has no volume ${name} creates an empty one`);
+  return volume(mount, "named", name);
+}
+
+function volume({ readOnly, target }: Mount, type: Volume["type"], source: string): Mounted {
+  return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined })] };
+}
+
+/** Volume names count for the whole device, so they begin with the deployment's. */
+function volumeName(deployment: string, path: string): string {
+  return [deployment, ...path.replace(/^\.\//, "").replaceAll("..", "up").replace("~", "home").split(/[^\w.-]+/)]
+    .filter(Boolean).join("_");
+}
+
+function devicePathMount(mount: Mount): Mounted {
+  const { field, source, target } = mount;
+  const exposed = exposedPath(source);
+  if (exposed !== undefined) return field.loss(`${exposureText(source, exposed)}; mount only what it needs`) ?? {};
+  if (ENGINE_SOCKET_REGEXP.test(source)) return field.loss("no container may control the engine; remove it") ?? {};
+  if (source === "/dev") return field.loss("would hand over all hardware; list what it needs under devices") ?? {};
+  if (source.startsWith("/dev/") && !/^\/dev\/(?:shm|log|null)\b/.test(source)) {
+    return { devices: [grantedDevice(field, source, target)] };
+  }
+  if (!STANDARD_PATH_REGEXP.test(source)) {
+    field.note(`${source} must exist on each device, with access for the agent's user; a named volume needs neither`);
+  }
+  return volume(mount, "bind", source);
+}
+
+async function localMount(mount: Mount, { deployment, mounts, root }: MountContext): Promise<Mounted> {
+  const { field, source, target } = mount;
+  // `~` is a home on the machine that runs the stack, and nothing of this user's belongs in a manifest.
+  const isHome = source.startsWith("~");
+  const shown = isHome ? source : `./${relative(root.file.folder, source)}`;
+  const info = isHome ? undefined : await statIfPresent(source);
+  const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field));
+  if (info?.isDirectory === false) {
+    if (!mount.readOnly) {
+      field.note(`${shown} travels in the manifest, so changes to it do not last; add :ro if there are none`);
+    }
+    return { files };
+  }
+  const isWritten = mounts.some((other) => other.source === source && !other.readOnly);
+  if (info === undefined && (!isWritten || /[^/]\.[a-z]{2,}$/.test(target))) {
+    return field.loss(`${shown} is not in the project; put it there, or name an absolute path on the device`) ?? {};
+  }
+  const inner = mounts.find((other) =>
+    other.kind === "local" && other.source.startsWith(`${source}/`) && !other.readOnly
+  );
+  if (inner !== undefined && inner.field.path[1] !== field.path[1]) {
+    field.loss(`would not show what ${inner.field.path[1]} writes below ${shown}; mount the same folder in both`);
+  }
+  if (!isWritten) return { files };
+  const name = volumeName(deployment, shown);
+  field.note(
+    files.length === 0
+      ? `${shown} becomes the volume ${name}, which starts with what the image has there`
+      : `the files of ${shown} travel in the manifest, so changes to them do not last; ` +
+        `new files are kept in the volume ${name}; add :ro if there will be none`,
+  );
+  return { files, ...volume(mount, "named", name) };
+}
+
+function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
+  for (const { target } of files.filter(({ content = "" }) => holdsPassword(content))) {
+    field.note(`${target} seems to hold a password, and manifests are not secret; see 'fleetctl secret set --help'`);
+  }
+  return files;
+}
+
+async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
+  const option = (key: string) => item.isMapping ? item.get(key) : undefined;
+  const source = (option("source") ?? item).text() ?? "";
+  const target = posix.resolve("/", option("target")?.text() ?? source);
+  const access = defined({
+    mode: option("mode")?.read(fileMode),
+    uid: option("uid")?.read(decimal),
+    gid: option("gid")?.read(decimal),
+  });
+  const declared = root.get("configs").get(source);
+  declared.get("name");
+  const [file, variable] = [declared.get("file"), declared.get("environment")];
+  const content = declared.get("content").text() ?? variable.read((name) => variable.file.variables.get(name));
+  if (content !== undefined) return checked(item, [{ target, ...access, content }]);
+  const path = file.read((name) => resolve(file.file.folder, name));
+  if (path === undefined || await statIfPresent(path) === undefined) {
+    return item.error(`the top-level configs give ${source} no content, variable or file that exists`) ?? [];
+  }
+  return checked(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
+}
+
+function shortTmpfs(item: Field) {
+  const [target = "", options = ""] = item.text()?.split(":") ?? [];
+  let sizeMiB: number | undefined;
+  let mode: string | undefined;
+  for (const [name = "", value = ""] of options.split(",").map((option) => option.split("="))) {
+    if (name === "size") sizeMiB = mebibytes(value);
+    else if (name === "mode") mode = fileMode(value);
+    else if (name === "noexec") item.note("noexec is left out: programs in a tmpfs can be run");
+    else if (!["", "rw", "exec", "nosuid", "nodev", "noatime"].includes(name)) {
+      item.loss(`the option ${name} has no counterpart in a deployment; a tmpfs takes size and mode`);
+    }
+  }
+  return defined({ target: posix.normalize(target).replace(/\/$/, ""), sizeMiB, mode });
+}
+
+function deviceOf(item: Field) {
+  const parts = item.isMapping
+    ? ["source", "target", "permissions"].map((key) => item.get(key).text())
+    : item.text()?.split(":");
+  if (parts === undefined) return [];
+  const permissions = /^[rwm]+$/.test(parts.at(-1) ?? "") ? parts.pop() : "rw";
+  const [source = "", target = source] = parts;
+  if (!source.startsWith("/dev/")) return item.loss("is not a path under /dev; name the device's node") ?? [];
+  if (!permissions?.includes("w")) item.loss("a device cannot be limited to reading; remove the permissions");
+  return [grantedDevice(item, posix.resolve(source), posix.resolve("/", target))];
+}
+
+function grantedDevice(field: Field, source: string, target: string) {
+  field.note(`root must grant it on each device: ${shell`install.sh --allow-device ${source}`}`);
+  return defined({ source, target: target === source ? undefined : target });
+}

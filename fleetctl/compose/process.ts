@@ -1,0 +1,169 @@
+/**
+ * Converts how a service's program runs: its image, command, restarts, health, limits and rights.
+ *
+ * @module
+ */
+import { posix } from "node:path";
+import { ADDABLE_CAPABILITIES, STOP_SIGNALS } from "../../contracts/container_settings.ts";
+import {
+  CONTAINER_STOP_MAX_S,
+  HEALTH_INTERVAL_MAX_S,
+  HEALTH_RETRIES_MAX,
+  HEALTH_START_MAX_S,
+  HEALTH_TIMEOUT_MAX_S,
+} from "../../contracts/limits.ts";
+import type { Field } from "./field.ts";
+import { decimal, mebibytes, seconds, shellWords, truth } from "./units.ts";
+
+/** Stacks add these to act on the host, which a rootless container cannot do. */
+const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
+
+/** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
+export function qualifiedImage(name: string): string {
+  const [, registry = "docker.io", path = ""] = /^(?:(localhost|[^/]*[.:][^/]*)\/)?(.*)$/s.exec(name) ?? [];
+  const isOfficial = registry === "docker.io" && !path.includes("/");
+  return `${registry}/${isOfficial ? "library/" : ""}${path}${/[:@]/.test(path) ? "" : ":latest"}`;
+}
+
+export function programOf(service: Field) {
+  const build = service.get("build").settle();
+  const image = service.get("image").text();
+  if (image && build.isSet) build.note(`devices build nothing; push ${qualifiedImage(image)} before you apply`);
+  if (!image && !build.isSet) service.error("has no image");
+  return {
+    image: qualifiedImage(image || "missing"),
+    pullPolicy: service.get("pull_policy").read((policy) => {
+      if (policy === "always" || policy === "never") return policy;
+      if (policy === "missing" || policy === "if_not_present") return undefined;
+      return service.get("pull_policy").loss("devices pull only for a new container; roll out a new tag instead");
+    }),
+    ...commandOf(service),
+    user: service.get("user").text() || undefined,
+    workingDir: service.get("working_dir").read((path) => posix.resolve("/", path)),
+  };
+}
+
+function commandOf(service: Field) {
+  const [entrypoint, command] = ["entrypoint", "command"].map((key) => wordsOf(service.get(key), shellWords));
+  // A manifest cannot empty the image's entrypoint, but the command in its place does the same.
+  if (entrypoint?.length === 0 && command?.length) return { entrypoint: command };
+  if (!entrypoint?.length && (entrypoint ?? command)?.length === 0) {
+    service.get(entrypoint ? "entrypoint" : "command").loss("cannot be emptied; name the program under entrypoint");
+  }
+  return { entrypoint, command };
+}
+
+function wordsOf(field: Field, split: (line: string) => string[]): string[] | undefined {
+  if (!Array.isArray(field.written)) return field.read(split);
+  return field.strongest().items().map((word) => word.text() ?? "");
+}
+
+export function lifecycleOf(service: Field) {
+  return {
+    restartPolicy: restartPolicyOf(service),
+    stopSignal: service.get("stop_signal").read((signal) =>
+      Object.keys(STOP_SIGNALS).find((name) => String(STOP_SIGNALS[name]) === signal) ??
+        signal.toUpperCase().replace(/^(?:SIG)?/, "SIG")
+    ),
+    stopTimeoutSeconds: atMost(service.get("stop_grace_period"), seconds, CONTAINER_STOP_MAX_S),
+    healthCheck: healthCheckOf(service.get("healthcheck")),
+  };
+}
+
+/** `always` is the manifest's default. No person stops a container on a device, so it also serves for `unless-stopped`. */
+const RESTART_POLICIES = new Map([
+  ...["always", "unless-stopped", "any"].map((name) => [name, undefined] as const),
+  ...["no", "none", "false"].map((name) => [name, "no"] as const),
+  ["on-failure", "on-failure"],
+]);
+
+function restartPolicyOf(service: Field): string | undefined {
+  const field = [service.get("deploy").get("restart_policy").get("condition"), service.get("restart")]
+    .find(({ isSet }) => isSet);
+  if (field === undefined) {
+    service.note(
+      "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without NATS",
+    );
+    return "on-failure";
+  }
+  const [name = "", attempts] = field.text()?.split(":") ?? [];
+  if (!RESTART_POLICIES.has(name)) field.error("must be always, unless-stopped, on-failure or no");
+  if (attempts !== undefined) field.loss("restarts cannot be limited to a number; write on-failure alone");
+  return RESTART_POLICIES.get(name);
+}
+
+export function healthCheckOf(check: Field) {
+  if (!check.isSet) return undefined;
+  const [form, ...words] = wordsOf(check.get("test"), (line) => ["CMD-SHELL", line]) ?? [];
+  if (check.get("disable").read(truth) || form === "NONE") return void check.settle();
+  if (form === undefined) return check.settle().loss("the image's own check is not used; copy its command to test");
+  if (form !== "CMD" && form !== "CMD-SHELL") check.get("test").error("must begin with CMD, CMD-SHELL or NONE");
+  // Zero stands for the default.
+  return {
+    command: form === "CMD" ? words : ["/bin/sh", "-c", ...words],
+    intervalSeconds: atMost(check.get("interval"), seconds, HEALTH_INTERVAL_MAX_S) || undefined,
+    timeoutSeconds: atMost(check.get("timeout"), seconds, HEALTH_TIMEOUT_MAX_S) || undefined,
+    retries: atMost(check.get("retries"), decimal, HEALTH_RETRIES_MAX) || undefined,
+    startPeriodSeconds: atMost(check.get("start_period"), seconds, HEALTH_START_MAX_S) || undefined,
+  };
+}
+
+function atMost(field: Field, parse: (text: string) => number, max: number): number | undefined {
+  const value = field.read(parse);
+  if (value === undefined || value <= max) return value;
+  const unit = parse === seconds ? " s" : "";
+  field.loss(`is ${value}${unit}, and would be cut to the limit of ${max}${unit}`);
+  return max;
+}
+
+export function resourcesOf(service: Field) {
+  const deploy = service.get("deploy");
+  for (const field of [deploy.get("replicas"), service.get("scale")]) {
+    if ((field.read(decimal) ?? 1) !== 1) field.loss("a device runs one container per service; write one for each");
+  }
+  // With one container per device, `global` and `replicated` are the same.
+  deploy.get("mode");
+  const reserved = deploy.get("resources").get("reservations");
+  for (const field of reserved.members()) {
+    if (field.key === "devices") field.settle().loss("devices reserve no GPU; list its nodes under devices");
+    else field.settle().note("is left out: devices reserve nothing; set a limit instead");
+  }
+  const limits = deploy.get("resources").get("limits");
+  const memoryMiB = [limits.get("memory"), service.get("mem_limit")].map((field) => field.read(mebibytes)).find(
+    Boolean,
+  );
+  const cpus = [limits.get("cpus"), service.get("cpus")].map((field) => field.read(decimal)).find(Boolean);
+  return {
+    limits: { memoryMiB, cpuPercent: cpus && Math.max(1, Math.round(cpus * 100)) },
+    shmSizeMiB: service.get("shm_size").read(mebibytes) || undefined,
+    ulimits: service.get("ulimits").members().flatMap((field) => {
+      const [soft, hard] = ["soft", "hard"].map((key) => (field.isMapping ? field.get(key) : field).read(decimal));
+      if (soft !== -1 && hard !== -1) return { name: field.key, soft, hard };
+      return field.loss("a rootless container cannot lift a limit; give a number") ?? [];
+    }),
+  };
+}
+
+export function rightsOf(service: Field) {
+  const capability = (item: Field) => item.text()?.toUpperCase().replace(/^CAP_/, "") ?? [];
+  const add = service.get("cap_add").items().flatMap((item) =>
+    [capability(item)].flat().filter((name) => {
+      if (HOST_CAPABILITIES.includes(name)) item.note(`${name} gives no power over the device; do that on the host`);
+      return ADDABLE_CAPABILITIES.includes(name) || item.loss(`${name} is not a capability that a container may have`);
+    })
+  );
+  const noNewPrivileges = service.get("security_opt").items().map((item) => {
+    const [, name, value = "true"] = /^([^:=]*)(?:[:=](.*))?$/s.exec(item.text() ?? "") ?? [];
+    if (name === "no-new-privileges") return item.attempt(() => truth(value));
+    return item.loss("containers keep Podman's default confinement; remove it");
+  }).includes(true);
+  const sysctls = service.get("sysctls").pairs().filter((field) =>
+    field.key.startsWith("net.") || field.loss("only the sysctls of the container's network, net.*, can be set")
+  );
+  return {
+    capabilities: { add: [...new Set(add)], drop: [...new Set(service.get("cap_drop").items().flatMap(capability))] },
+    sysctls: Object.fromEntries(sysctls.map((field) => [field.key, field.text() ?? ""])),
+    readOnlyRoot: service.get("read_only").read(truth) || undefined,
+    noNewPrivileges: noNewPrivileges || undefined,
+  };
+}

@@ -1,0 +1,72 @@
+/**
+ * The small notations of Compose: durations, sizes, modes and command lines. Each parser throws a `SyntaxError`.
+ *
+ * @module
+ */
+
+const UNITS_S: Readonly<Record<string, number>> = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3_600 };
+const DURATION_PART_REGEXP = /(\d{1,12}(?:\.\d{1,12})?)(ns|us|µs|ms|s|m|h)/g;
+
+/** `1m30s` is 90. Rounds up. */
+export function seconds(text: string): number {
+  if (text === "0") return 0;
+  if (text === "" || text.replace(DURATION_PART_REGEXP, "") !== "") {
+    throw new SyntaxError("must be a duration with its unit, such as 30s or 1m30s");
+  }
+  const parts = [...text.matchAll(DURATION_PART_REGEXP)];
+  return Math.ceil(parts.reduce((sum, [, amount, unit = ""]) => sum + Number(amount) * (UNITS_S[unit] ?? 0), 0));
+}
+
+/** `1.5g` is 1,536. A plain number counts bytes. Rounds up. */
+export function mebibytes(text: string): number {
+  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/.exec(text.toLowerCase()) ?? [];
+  if (amount === undefined) throw new SyntaxError("must be a size, such as 64m or 1gb");
+  return Math.ceil(Number(amount) * 1_024 ** (["", "k", "m", "g", "t"].indexOf(unit) - 2));
+}
+
+export function decimal(text: string): number {
+  if (!/^-?(?:\d+|\d*\.\d+)$/.test(text)) throw new SyntaxError("must be a number");
+  return Number(text);
+}
+
+/** Compose also takes the words of YAML 1.1. */
+export function truth(text: string): boolean {
+  if (!/^(?:true|yes|y|on|false|no|n|off)$/i.test(text)) throw new SyntaxError("must be true or false");
+  return /^(?:t|y|on)/i.test(text);
+}
+
+/** Permission bits, as four octal digits. */
+export function fileMode(text: string): string {
+  const [, digits] = /^(?:0o?)?([0-7]{3,4})$/.exec(text) ?? [];
+  if (digits === undefined) throw new SyntaxError("must be an octal mode, such as 0440");
+  return digits.padStart(4, "0");
+}
+
+/** Compose reads a number without a leading zero as decimal, but whoever writes 1777 means the usual mode of /tmp. */
+export function numericMode(text: string): string {
+  return fileMode(/^[1-9]\d*$/.test(text) && text !== "1777" ? Number(text).toString(8).padStart(4, "0") : text);
+}
+
+const WORD_PART_REGEXP =
+  /([ \t\r\n]+)|'([^']*)'|"((?:\\.|[^"\\])*)"|(\\.|`[^`]*`|\$\([^()]*\)|[^ \t\r\n'"\\;&|<>`()])|(.)/gs;
+
+/** Splits a command at spaces outside quotes. No shell runs it, so nothing is expanded. */
+export function shellWords(text: string): string[] {
+  const words: string[] = [];
+  let word: string | undefined;
+  for (const [, space, single, double, plain = "", stray] of `${text} `.matchAll(WORD_PART_REGEXP)) {
+    if (stray !== undefined && "'\"`".includes(stray)) throw new SyntaxError("has an unclosed quote");
+    // Compose fails here too, or silently drops the rest.
+    if (stray !== undefined) throw new SyntaxError(`has a ${stray}, but no shell runs it; quote it, or use sh -c '…'`);
+    if (space === undefined) word = (word ?? "") + (single ?? unescaped(double ?? plain));
+    else if (word !== undefined) {
+      words.push(word);
+      word = undefined;
+    }
+  }
+  return words;
+}
+
+function unescaped(text: string): string {
+  return text.replace(/\\(.)/gs, (_, character) => character === "n" ? "\n" : character === "t" ? "\t" : character);
+}

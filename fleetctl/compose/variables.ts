@@ -1,0 +1,116 @@
+/**
+ * Compose's variables: `${NAME:-default}` and its relatives, and the files that define them.
+ *
+ * Errors are `SyntaxError`s for the caller to place. They never quote a value, which may be a password.
+ *
+ * @module
+ */
+import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
+
+/** Stops variables that double each other, in characters. No manifest could hold a longer value. */
+const EXPANDED_MAX_CHARS = 1_024 * 1_024;
+/** How deep defaults may be nested. */
+const NESTING_MAX = 32;
+
+export interface Variables {
+  get(name: string): string | undefined;
+  /** Called for a variable that has neither a value nor a default, and so becomes empty. */
+  onUnset(name: string): void;
+}
+
+const REFERENCE_REGEXP = /\$(?:\$|([A-Za-z_]\w*)|\{)/g;
+const BRACED_REGEXP = /^([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?$/s;
+
+/** @throws {SyntaxError} for a malformed reference, or a required variable without a value */
+export function interpolate(text: string, variables: Variables, depth = 0): string {
+  if (depth > NESTING_MAX) throw new SyntaxError(`nests variables deeper than ${NESTING_MAX} levels`);
+  let result = "";
+  let end = 0;
+  for (const { 0: start, 1: bareName, index } of text.matchAll(REFERENCE_REGEXP)) {
+    if (index < end) continue;
+    result += text.slice(end, index);
+    end = start === "${" ? closingBrace(text, index + 1) + 1 : index + start.length;
+    result += start === "$$" ? "$" : substitute(bareName ?? text.slice(index + 2, end - 1), variables, depth);
+    if (result.length > EXPANDED_MAX_CHARS) throw new SyntaxError(`expands to over ${EXPANDED_MAX_CHARS} characters`);
+  }
+  return result + text.slice(end);
+}
+
+function closingBrace(text: string, opening: number): number {
+  let open = 0;
+  for (let index = opening; index < text.length; index++) {
+    if (text[index] === "{") open++;
+    if (text[index] === "}" && --open === 0) return index;
+  }
+  throw new SyntaxError("has a ${ without its }; write $$ for a dollar sign");
+}
+
+function substitute(reference: string, variables: Variables, depth: number): string {
+  const [, name, colon, operator, operand = ""] = BRACED_REGEXP.exec(reference) ?? [];
+  if (name === undefined) throw new SyntaxError("has a ${…} that Compose does not know; write $$ for a dollar sign");
+  const value = variables.get(name);
+  const isSet = value !== undefined && (value !== "" || !colon);
+  const other = () => interpolate(operand, variables, depth + 1);
+  if (operator === "+") return isSet ? other() : "";
+  if (isSet) return value;
+  if (operator === "-") return other();
+  if (operator === "?") {
+    throw new SyntaxError(`needs a value for ${name}${operand && ` (${other()})`}; pass --env ${name}=VALUE`);
+  }
+  variables.onUnset(name);
+  return "";
+}
+
+/** A comment, a blank line, or a name with an optional value. A quoted value may span lines. */
+const STATEMENT_REGEXP = new RegExp(
+  String.raw`[^\S\n]*(?:#.*|(?:export[ \t]+)?(?<name>[\w.[\]-]+)[ \t]*(?:[=:][^\S\n]*` +
+    String.raw`(?:(?<quote>["'])(?<quoted>(?:\\[^]|(?!\k<quote>)[^\\])*)\k<quote>[^\S\n]*(?:#.*)?` +
+    String.raw`|(?<plain>(?![\s"'])[^\n]+))?)?)?(?:\n|$)`,
+  "y",
+);
+const CONTROLS: Readonly<Record<string, string>> = { a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v" };
+
+/**
+ * Parses `.env` or an `env_file`. Values may refer to `outer` variables and to earlier lines, in that order.
+ *
+ * @throws {SyntaxError} with the number of the line
+ */
+export function parseEnvFile(source: string, outer: Variables): Map<string, string> {
+  const text = source.replace(/^\ufeff/gm, "").replace(/\r\n?/g, "\n");
+  const values = new Map<string, string>();
+  const variables = { ...outer, get: (name: string) => outer.get(name) ?? values.get(name) };
+  for (let index = 0; index < text.length;) {
+    try {
+      STATEMENT_REGEXP.lastIndex = index;
+      const found = STATEMENT_REGEXP.exec(text);
+      if (found === null) throw new SyntaxError(lineProblem(text.slice(index).split("\n", 1).join()));
+      const { name, quote, quoted = "", plain = "" } = found.groups ?? {};
+      if (name !== undefined) {
+        const value = !/[=:]/.test(found[0])
+          ? outer.get(name)
+          : quote === "'"
+          ? quoted.replaceAll("\\'", "'")
+          : interpolate(quote ? unescaped(quoted) : plain.split(" #", 1).join().trimEnd(), variables);
+        if (value !== undefined) values.set(name, value);
+      }
+      index += found[0].length;
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      throw new SyntaxError(`line ${text.slice(0, index).split("\n").length} ${error.message}`);
+    }
+  }
+  return values;
+}
+
+function unescaped(text: string): string {
+  return text.replace(/\\(?:([abfnrtv\\"$])|0([0-3][0-7]{2}))/g, (_, letter, octal) => {
+    const character = octal ? String.fromCharCode(parseInt(octal, 8)) : CONTROLS[letter] ?? letter;
+    return character === "$" ? "$$" : character;
+  });
+}
+
+function lineProblem(line: string): string {
+  const invisible = new RegExp(INVISIBLE).exec(line)?.[0];
+  if (invisible !== undefined) return `has a ${invisibleName(invisible)}`;
+  return /^[^=]+=\s*["']/.test(line) ? "has an unclosed quote, or text after the closing one" : "is not NAME=VALUE";
+}

@@ -1,0 +1,58 @@
+import { assertEquals, assertThrows } from "@std/assert";
+import { interpolate, parseEnvFile } from "./variables.ts";
+
+const known = new Map([["SET", "x"], ["EMPTY", ""], ["PRICE", "$SET"]]);
+const variables = { get: (name: string) => known.get(name), onUnset: () => {} };
+
+Deno.test("interpolate() tells set, empty and unset variables apart with each operator", () => {
+  const results = (operator: string) =>
+    ["SET", "EMPTY", "UNSET"].map((name) => interpolate(`\${${name}${operator}d}`, variables));
+  assertEquals(results(":-"), ["x", "d", "d"]);
+  assertEquals(results("-"), ["x", "", "d"]);
+  assertEquals(results(":+"), ["d", "", ""]);
+  assertEquals(results("+"), ["d", "d", ""]);
+  assertEquals(interpolate("${SET:?no}${EMPTY?no}", variables), "x");
+  assertThrows(() => interpolate("${EMPTY:?see $SET}", variables), SyntaxError, "needs a value for EMPTY (see x)");
+});
+
+Deno.test("interpolate() nests defaults, and expands neither values nor doubled dollar signs", () => {
+  const text = "${A:-${B:-$SET}}/${SET:-${A:?unused}} $PRICE $$SET $${SET} $1 ${A:-{a}} $";
+  assertEquals(interpolate(text, variables), "x/x $SET $SET ${SET} $1 {a} $");
+  for (const wrong of ["${SET", "${}", "${SET/a/b}", "${A:-".repeat(40) + "}".repeat(40)]) {
+    assertThrows(() => interpolate(wrong, variables), SyntaxError);
+  }
+});
+
+Deno.test("parseEnvFile() follows Compose's quoting, whatever ends the lines", () => {
+  const lines = [
+    "\ufeff# comment",
+    "export A = one two # comment",
+    "B=a#b",
+    String.raw`C="say \"$A\"\n\$A" # comment`,
+    String.raw`D='it\'s $A\n'`,
+    'E="two',
+    'lines"',
+    "F: ${SET}",
+    "G=",
+    "SET",
+    "UNSET",
+  ];
+  for (const ending of ["\n", "\r\n", "\r"]) {
+    assertEquals(Object.fromEntries(parseEnvFile(lines.join(ending), variables)), {
+      A: "one two",
+      B: "a#b",
+      C: 'say "one two"\n$A',
+      D: String.raw`it's $A\n`,
+      E: "two\nlines",
+      F: "x",
+      G: "",
+      SET: "x",
+    });
+  }
+});
+
+Deno.test("parseEnvFile() names a wrong line, and stops variables that keep doubling", () => {
+  assertThrows(() => parseEnvFile('A=1\nB="open\n', variables), SyntaxError, "line 2 has an unclosed quote");
+  assertThrows(() => parseEnvFile("two words=1", variables), SyntaxError, "line 1 is not NAME=VALUE");
+  assertThrows(() => parseEnvFile(`A=aa\n${"A=$A$A\n".repeat(64)}`, variables), SyntaxError, "expands to over");
+});
