@@ -67,13 +67,33 @@ export const CAPABILITY_OCI = "oci";
 
 const capabilities = list(shortText, CAPABILITIES_MAX);
 
+/** Maximum number of paths that root may grant to containers. */
+export const ALLOWED_DEVICES_MAX = 32;
+/** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
+export const allowedDevice: Decoder<string> = text({ what: "a path below /dev", maxChars: 128, pattern: /^\/dev\/[!-~]+$/ });
+
 /** Decodes an agent's support for deployments. */
 export const workloadSupport: Decoder<WorkloadSupport> = object({
   enabled: described("Whether Podman is enabled. If not, the device runs no deployments.", flag),
   schema: described("The newest version of desired-state entries that the agent understands.", integer(1)),
+  allowedDevices: described(
+    "The hardware that root has granted to containers.",
+    optional(list(allowedDevice, ALLOWED_DEVICES_MAX)),
+  ),
+  lowestPort: described("The lowest port that containers can publish. Absent if unknown.", optional(integer(0))),
+  missingPackages: described("What the networks of deployments lack.", optional(capabilities)),
 });
 /** An agent's support for deployments. */
-export type WorkloadSupport = { readonly schema: number; readonly enabled: boolean };
+export type WorkloadSupport = {
+  readonly schema: number;
+  readonly enabled: boolean;
+  /** The paths below `/dev` that root has granted to containers; a final `*` stands for any ending. */
+  readonly allowedDevices?: string[];
+  /** The lowest port that containers can publish; absent if unknown. */
+  readonly lowestPort?: number;
+  /** The packages that the networks of deployments need, and the device lacks. */
+  readonly missingPackages?: string[];
+};
 
 /** Decodes device info, which is published at each start before READY and whenever it changes. */
 export const deviceInfo: Decoder<DeviceInfo> = object({

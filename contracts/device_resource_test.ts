@@ -27,8 +27,10 @@ pure("a device's spec and status validate every field", () => {
     blocking: true,
     rolledBack: true,
   }];
+  const workloads = { enabled: true, schema: 4, allowedDevices: ["/dev/ttyS*"], lowestPort: 80, missingPackages: ["a"] };
   assertStrictDecoder(deviceStatus, {
     ...status,
+    workloads,
     tiedReleases: ["a", "b"],
     sharedIdSince: time,
     fullDisks: ["/var"],

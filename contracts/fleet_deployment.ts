@@ -233,6 +233,10 @@ export const DEPLOYMENT_REASONS = [
   "EntryUnreadable",
   "TooManyContainers",
   "PodmanDisabled",
+  "NotGranted",
+  "PackageMissing",
+  "HardwareMissing",
+  "LabelMissing",
 ] as const;
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];

@@ -7,6 +7,7 @@
  * @module
  */
 import { type DeviceEntry, workloadIdentity, workloadVersion } from "../../contracts/deployment_rollout.ts";
+import { whyUnfit } from "../../contracts/device_fitness.ts";
 import type { Device } from "../../contracts/device_resource.ts";
 import type { DesiredDeployment, FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resource_identity.ts";
@@ -112,6 +113,7 @@ export function deploymentEntrant(deployment: StagedDeployment, view: WorkloadVi
   return {
     cohort: cohortName(view.device.status?.arch),
     hasRunBefore: ranWell(deployment, view).includes(workloadVersion(deployment.resource.spec.podmanV0)),
+    ...whyUnfit(view.device.status?.workloads, deployment.resource.spec.podmanV0) && { isUnfit: true },
   };
 }
 
@@ -221,6 +223,10 @@ const BLAMELESS: ReadonlySet<string | undefined> = new Set([
   "EntryUnreadable",
   "TooManyContainers",
   "PodmanDisabled",
+  "NotGranted",
+  "PackageMissing",
+  "HardwareMissing",
+  "LabelMissing",
 ]);
 
 export function isToBlame({ phase, reason }: Pick<ReportedState, "phase" | "reason">): boolean {
@@ -231,19 +237,20 @@ export function deploymentIndexEntry(
   turn: Turn,
   { entry, report }: Pick<WorkloadView, "entry" | "report">,
 ): IndexEntry {
-  const { attempt, cohort, hasRunBefore, isOnHold, isOnline, isQueued, name } = turn;
+  const { attempt, cohort, hasRunBefore, isOnHold, isOnline, isQueued, isUnfit, name } = turn;
+  const needsPlace = !hasRunBefore && !isUnfit;
   const hasChange = entry?.attempt === attempt;
   const hasEnded = hasChange && entryState(entry.generation, report) !== "pending";
   const hasStarted = hasChange && hasAnswered(entry, report);
   // A device that needs no place stays out of the line for one, which each step would have to search past it.
-  const waits = isOnline && isQueued ? "queued" : hasRunBefore ? undefined : isOnline ? "ready" : "offline";
+  const waits = isOnline && isQueued ? "queued" : !needsPlace ? undefined : isOnline ? "ready" : "offline";
   return {
     rollout: name,
     cohort,
     line: isOnHold || hasEnded ? undefined : !hasStarted ? waits : isOnline ? "underWay" : undefined,
     goesFirst: turn.goesFirst,
     life: lifeOf(turn, { entry, report }),
-    taken: hasStarted && !hasRunBefore ? attempt : undefined,
+    taken: hasStarted && needsPlace ? attempt : undefined,
     ended: hasEnded && report
       ? { identity: attempt, isToBlame: isToBlame(report), atMs: report.receivedAtMs }
       : undefined,

@@ -299,14 +299,20 @@ const INSPECT_CONTAINERS: WorkloadHelp = {
   retries: true,
 };
 
+const NOT_A_TARGET = "or change the deployment so that it does not target this device";
+
 /** Reasons for which inspecting the containers would not help. */
 const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   PodmanDisabled: {
     steps: [
       `on the device: set "podman": {"enabled": true} in ${AGENT_CONFIG}, then systemctl restart fleet-agent`,
-      "or change the deployment so that it does not target this device",
+      NOT_A_TARGET,
     ],
   },
+  NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
+  PackageMissing: { steps: ["on the device, as root: install those packages", NOT_A_TARGET] },
+  HardwareMissing: { steps: ["plug the hardware in, or correct its path in the manifest"], retries: true },
+  LabelMissing: { steps: ["give the device that label, or the variable a default"] },
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },

@@ -197,6 +197,9 @@ function identityFields({ device, nowMs }: DeviceDetails): Field[] {
     ["Agent", agent === undefined ? "unknown" : joined([agent, step && `waiting at step ${step}`])],
     ["Updater", status && (updater ?? toned("unreachable", "bad"))],
     ["System", os && `${os.name} ${os.version}, kernel ${os.kernel}`],
+    ["Hardware", joined(status?.workloads?.allowedDevices ?? [])],
+    ["Lowest port", status?.workloads?.lowestPort?.toString()],
+    ["Podman lacks", toned(joined(status?.workloads?.missingPackages ?? []), "busy")],
     ["Liveness", toned(status ? `${liveness} since ${instantWithAge(status.livenessSince, nowMs)}` : liveness, tone)],
   ];
 }

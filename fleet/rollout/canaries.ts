@@ -33,6 +33,8 @@ export interface Target {
   readonly cohort: string;
   /** Whether it ran exactly this content well before this rollout. It then skips the canaries and the waves. */
   readonly hasRunBefore: boolean;
+  /** Whether it is known to refuse the change. It proves nothing, so it needs no place in a wave. */
+  readonly isUnfit?: boolean;
   /** Whether it may have the change already, although the record of that was lost. */
   readonly goesFirst?: boolean;
   readonly isOnline: boolean;

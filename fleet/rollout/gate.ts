@@ -14,7 +14,7 @@ export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld"
 export type Gate = "open" | "undecided" | ClosedGate;
 
 /** What a device's gate depends on, besides the record. */
-export type Entrant = Pick<Target, "cohort" | "hasRunBefore">;
+export type Entrant = Pick<Target, "cohort" | "hasRunBefore" | "isUnfit">;
 
 type Listed = Readonly<Record<"members" | "places" | "taken" | "inFlight", ReadonlySet<string>>>;
 const LISTED = new WeakMap<RolloutRecord, Listed>();
@@ -36,7 +36,7 @@ export function gateOf(
   record: RolloutRecord | undefined,
   { maxInFlight }: { readonly maxInFlight?: number },
   deviceId: string,
-  { cohort, hasRunBefore }: Entrant,
+  { cohort, hasRunBefore, isUnfit }: Entrant,
 ): Gate {
   if (record === undefined || !isDecided(record)) return "undecided";
   if (record.doubtedAt !== undefined && record.hold === undefined) return "undecided";
@@ -47,6 +47,7 @@ export function gateOf(
     // Before the hold, so that a canary that comes and goes does not rewrite the status of every device.
     if (!isTurnOf(record, deviceId)) return "WaitingForCanaries";
     if (stopsAttempts(record)) return "ReleaseHeld";
+    if (isUnfit) return "open";
     if (!isPastWaves(record, cohort) && !places.has(deviceId)) return "WaitingForWave";
   }
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";

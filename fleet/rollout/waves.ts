@@ -71,7 +71,7 @@ function follow(cohort: Cohort, facts: WaveFacts): Cohort {
     .take(WAVE_SIZE_MAX - listed.size);
   const offered = cohort.offered.filter((id) => !hasStarted(facts.target(id)));
   const taken = new Set([...cohort.started, ...cohort.offered, ...unlisted]).difference(new Set(offered));
-  const verdicts = [...taken].map((id) => judge(cohort, id, facts));
+  const verdicts = [...taken].filter((id) => !facts.target(id)?.isUnfit).map((id) => judge(cohort, id, facts));
   const keepsOffer = (id: string) => {
     const target = facts.target(id);
     return facts.uncounted.has(id) || (belongs(cohort, target) && target.stage !== "incapable" && facts.isItsTurn(id));
@@ -87,7 +87,7 @@ function follow(cohort: Cohort, facts: WaveFacts): Cohort {
 }
 
 function belongs({ name }: Cohort, target: Target | undefined): target is Target {
-  return target?.cohort === name && !target.hasRunBefore;
+  return target?.cohort === name && !target.hasRunBefore && !target.isUnfit;
 }
 
 /** A device that defers its attempt may have announced it, but has changed nothing. */

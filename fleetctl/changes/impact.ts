@@ -5,6 +5,7 @@
  * @module
  */
 import { defined } from "../../contracts/defined.ts";
+import type { Unfitness } from "../../contracts/device_fitness.ts";
 import type { ResourceKind } from "../../contracts/resource.ts";
 import type { RolloutStatus } from "../../contracts/rollout.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
@@ -61,6 +62,8 @@ export interface DeploymentImpact extends TargetChanges {
   podmanDisabled: number;
   /** Targets whose agent does not support every field of the spec, and so leaves the containers alone. */
   agentTooOld: number;
+  /** All targets that cannot run it, by cause. Absent if there are none. */
+  unfit?: (Unfitness & { readonly devices: string[] })[];
 }
 
 export interface DeviceImpact {
@@ -140,7 +143,7 @@ function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Co
     if (course === undefined) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);
   });
-  return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === null);
+  return [...affected.map(([name]) => name), ...lost].some((name) => obstacle(change, name) === undefined);
 }
 
 function outlookText({ desired, release, reason, upgradeTo }: Outlook): string {
@@ -175,7 +178,15 @@ function countForDeployment(impact: DeploymentImpact, change: DeviceChange): voi
   }
   impact.targets++;
   if (!wasTarget) impact.gained++;
-  const blocked = obstacle(change, name);
-  if (blocked !== null) impact[blocked]++;
+  const unfit = obstacle(change, name);
+  if (unfit !== undefined) countUnfit(impact, change.device.metadata.name, unfit);
   else if (change.deployments.changed.includes(name)) impact.changed++;
+}
+
+function countUnfit(impact: DeploymentImpact, device: string, unfit: Unfitness): void {
+  if (unfit.reason === "PodmanDisabled") impact.podmanDisabled++;
+  if (unfit.reason === "UnknownWorkload") impact.agentTooOld++;
+  const known = (impact.unfit ??= []).find(({ error }) => error === unfit.error);
+  if (known === undefined) impact.unfit.push({ ...unfit, devices: [device] });
+  else known.devices.push(device);
 }

@@ -201,14 +201,16 @@ Deno.test("previewApply() counts no change where Podman is disabled or the agent
   const inputs = [{ ...limited, spec: { ...limited.spec, podmanV0: { containers } } }];
   const { impact, results } = preview(inputs, state);
   assertEquals(impact.workloadsChanged, 1);
+  const unfit = impact.deployments[0]?.unfit ?? [];
+  assertEquals(unfit.map(({ reason }) => reason), ["UnknownWorkload", "PodmanDisabled"]);
   assertEquals(impact.deployments, [
-    { deployment: "web", targets: 3, gained: 0, lost: 0, changed: 1, podmanDisabled: 1, agentTooOld: 1 },
+    { deployment: "web", targets: 3, gained: 0, lost: 0, changed: 1, podmanDisabled: 1, agentTooOld: 1, unfit },
   ]);
   assertStringIncludes(
     renderPreview(results, impact, (text) => text),
     `  targets 3 devices: 0 would get it, 1 would change containers
-  1 of them cannot run it: podman.enabled is not true in the agent's configuration
-  1 of them cannot run it: their agent is too old for limits, healthCheck and secrets
+  1 of them cannot run it (old): the agent is too old for some fields of the workload
+  1 of them cannot run it (disabled): podman.enabled is not true in the agent's configuration
 `,
   );
 });

@@ -5,8 +5,9 @@
  */
 import { sameContainers } from "../../contracts/container_content.ts";
 import { defined } from "../../contracts/defined.ts";
+import { type Unfitness, whyUnfit } from "../../contracts/device_fitness.ts";
 import type { Device, DeviceStatus } from "../../contracts/device_resource.ts";
-import { DESIRED_ENTRY_SCHEMA, entrySchemaOf, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
+import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/fleet_deployment.ts";
 import { place } from "../../contracts/placement.ts";
 import { grantedGroups, whyLeftAlone } from "../../fleet/devices/holds.ts";
 import {
@@ -111,9 +112,7 @@ function compareDeployments(before: Outlook["deployments"], after: Outlook["depl
 export function obstacle(
   { device, will }: Pick<DeviceChange, "device" | "will">,
   deployment: string,
-): "podmanDisabled" | "agentTooOld" | null {
-  const { enabled = true, schema = DESIRED_ENTRY_SCHEMA } = device.status?.workloads ?? {};
-  if (!enabled) return "podmanDisabled";
-  const spec = will.deployments.get(deployment)?.spec;
-  return spec !== undefined && schema < entrySchemaOf(spec.podmanV0) ? "agentTooOld" : null;
+): Unfitness | undefined {
+  const support = device.status?.workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
+  return whyUnfit(support, will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] });
 }

@@ -9,7 +9,7 @@ import type { Device } from "../../contracts/device_resource.ts";
 import { bounded } from "../../contracts/formats.ts";
 import { API_VERSION, type ResourceKind } from "../../contracts/resource.ts";
 import { type FieldChange, fieldChangeText } from "../../fleet/display/field_changes.ts";
-import { counted, joined } from "../../fleet/display/format.ts";
+import { counted, joined, partialList } from "../../fleet/display/format.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printable } from "../../lib/printable.ts";
 import type { ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
@@ -115,6 +115,9 @@ export function renderPreview(
   } ${GROUPS_CAVEAT}\n`;
 }
 
+/** How many devices or causes one line names. */
+const NAMED_MAX = 5;
+
 /** By qualified name, for the itemized resources. One that all its targets run already needs no explanation. */
 export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
   const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
@@ -131,14 +134,10 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
     explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && `no target can upgrade (${obstacles})`);
     if (targets === 0 && tied > 0) reasons.set(key, "another release of the same priority matches its devices");
   }
-  for (const { agentTooOld, deployment, podmanDisabled, targets } of deployments) {
-    const obstacles =
-      `no target can run it (${podmanDisabled} with Podman disabled, ${agentTooOld} with too old an agent)`;
-    explain(
-      qualifiedName("FleetDeployment", deployment),
-      targets,
-      agentTooOld + podmanDisabled === targets && obstacles,
-    );
+  for (const { deployment, targets, unfit = [] } of deployments) {
+    const isHopeless = unfit.reduce((sum, { devices }) => sum + devices.length, 0) === targets;
+    const causes = joined(unfit.slice(0, NAMED_MAX).map(({ error }) => printable(error)), "; ");
+    explain(qualifiedName("FleetDeployment", deployment), targets, isHopeless && `no target can run it (${causes})`);
   }
   return reasons;
 }
@@ -181,13 +180,11 @@ function* releaseLines(impact: ReleaseImpact): Iterable<string> {
 }
 
 function* deploymentLines(impact: DeploymentImpact): Iterable<string> {
-  const { agentTooOld, changed, gained, lost, podmanDisabled, targets } = impact;
+  const { changed, gained, lost, targets, unfit = [] } = impact;
   yield `targets ${counted(targets, "device")}: ${gained} would get it, ${changed} would change containers`;
-  if (podmanDisabled > 0) {
-    yield `${podmanDisabled} of them cannot run it: podman.enabled is not true in the agent's configuration`;
-  }
-  if (agentTooOld > 0) {
-    yield `${agentTooOld} of them cannot run it: their agent is too old for limits, healthCheck and secrets`;
+  for (const { devices, error } of unfit) {
+    const names = partialList(devices.toSorted().slice(0, NAMED_MAX), devices.length);
+    yield `${devices.length} of them cannot run it (${names}): ${printable(error)}`;
   }
   if (lost > 0) yield `${counted(lost, "device")} would leave this deployment and remove its containers`;
 }

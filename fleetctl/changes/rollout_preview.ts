@@ -106,6 +106,7 @@ function predictStart(
   const roles = Object.groupBy(gates.keys(), (id) => {
     const gate = paused ? undefined : gates.get(id);
     const target = targets.get(id);
+    if (gate === "open" && target?.isUnfit && !members.has(id)) return "unfit";
     if ((gate === "open" || gate === "Queued") && target?.hasRunBefore && !target.isOnline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
     return target?.hasRunBefore ? "returning" : members.has(id) ? "canaries" : "wave";

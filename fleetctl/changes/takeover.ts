@@ -64,7 +64,7 @@ export function takeoverEffects({ after, before, deleted, nowMs, reports }: Take
       running.set(name, { ...resourceIdentity(metadata), spec });
     }
     const containers = [...containerEffects(running, will, known)]
-      .filter(([, name]) => obstacle({ device, will }, name) === null)
+      .filter(([, name]) => obstacle({ device, will }, name) === undefined)
       .map(([verb, name]) => ({ verb, object: `the containers of deployment/${name}` }));
     const effects = [...agentEffect(device, was, will), ...containers];
     return { device, isUnlisted: !listed.has(id), isOnHold: isOnHold(device, nowMs), effects };

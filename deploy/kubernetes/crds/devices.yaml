@@ -223,6 +223,30 @@ spec:
                       format: int64
                       minimum: 1
                       maximum: 9007199254740991
+                    allowedDevices:
+                      description: "The hardware that root has granted to containers. Up to 32 items. Each item: a path below /dev, up to 128
+                        characters."
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 128
+                        pattern: ^\/dev\/[!-~]+$
+                    lowestPort:
+                      description: The lowest port that containers can publish. Absent if unknown.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 9007199254740991
+                    missingPackages:
+                      description: "What the networks of deployments lack. Up to 32 items. Each item: one line of text, up to 128 characters."
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: string
+                        maxLength: 128
+                        pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                 binarySha256:
                   description: SHA-256 of the binary that its agent runs. A SHA-256 in lower-case hexadecimal, up to 64 characters.
                   type: string

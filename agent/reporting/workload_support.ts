@@ -1,0 +1,97 @@
+/**
+ * Finds out what containers can do on this device: what root has granted, and what Podman's networks lack.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { accepts } from "../../contracts/codec.ts";
+import { defined } from "../../contracts/defined.ts";
+import { allowedDevice, ALLOWED_DEVICES_MAX, type WorkloadSupport } from "../../contracts/device.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
+import type { AgentConfig } from "../config.ts";
+import type { ContainerEngine } from "../podman/port.ts";
+
+/** Linux reserves no port from this one up. */
+const FIRST_FREE_PORT = 1_024;
+/** How long to wait for Podman's version, in ms. A heartbeat waits meanwhile. */
+const VERSION_WAIT_MS = 2_000;
+/** Where Podman finds its helper programs. `install.sh` looks in the same places. */
+const PROGRAM_FOLDERS = ["bin", "sbin", "lib/podman", "libexec/podman", "lib/cni", "libexec/cni"]
+  .flatMap((folder) => [`/usr/${folder}`, `/usr/local/${folder}`]);
+
+export class SupportProbe {
+  readonly #config: Pick<AgentConfig, "podman" | "root">;
+  readonly #engine: Pick<ContainerEngine, "version"> | null;
+  readonly #mayListen: (port: number) => boolean;
+  #lowestPort = FIRST_FREE_PORT;
+  #podmanVersion: string | undefined;
+
+  constructor(
+    config: Pick<AgentConfig, "podman" | "root">,
+    engine: Pick<ContainerEngine, "version"> | null,
+    mayListen = tryListening,
+  ) {
+    this.#config = config;
+    this.#engine = engine;
+    this.#mayListen = mayListen;
+  }
+
+  /** Cheap enough for every heartbeat, so a grant needs no restart. It never fails. */
+  async read(): Promise<WorkloadSupport> {
+    const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
+    if (!support.enabled) return support;
+    const granted = defined({ ...support, allowedDevices: nonEmpty(await this.#allowedDevices()) });
+    // Another socket may lead to a Podman with other rights than the agent's.
+    if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
+    const missingPackages = nonEmpty(await this.#missingPackages());
+    return defined({ ...granted, lowestPort: this.#findLowestPort(), missingPackages });
+  }
+
+  async #allowedDevices(): Promise<string[]> {
+    const text = await Deno.readTextFile(`${this.#config.root}/etc/harmony-fleet/allowed-devices`).catch(() => "");
+    return text.split(/\s+/).filter((line) => accepts(allowedDevice, line)).slice(0, ALLOWED_DEVICES_MAX);
+  }
+
+  /**
+   * The agent's unit hides `/proc/sys`, and the limit may have been set by hand, so this asks the kernel by trying. While
+   * the limit stays the same, the only try is refused, and no container can find its port taken.
+   */
+  #findLowestPort(): number {
+    if (this.#lowestPort === 1 || !this.#mayListen(this.#lowestPort - 1)) return this.#lowestPort;
+    let [refused, allowed] = [0, this.#lowestPort - 1];
+    while (allowed - refused > 1) {
+      const port = (allowed + refused) >> 1;
+      if (this.#mayListen(port)) allowed = port;
+      else refused = port;
+    }
+    return this.#lowestPort = allowed;
+  }
+
+  async #missingPackages(): Promise<string[]> {
+    const has = (name: string) => PROGRAM_FOLDERS.some((folder) => existsSync(`${this.#config.root}${folder}/${name}`));
+    const dns = has("aardvark-dns") || has("dnsname") ? [] : ["aardvark-dns"];
+    if (has("iptables")) return dns;
+    if (await this.#needsIptables()) return [...dns, "iptables"];
+    return has("nft") ? dns : [...dns, "nftables"];
+  }
+
+  /** Before version 5, Podman cannot use nftables. */
+  async #needsIptables(): Promise<boolean> {
+    this.#podmanVersion ??= await this.#engine?.version(AbortSignal.timeout(VERSION_WAIT_MS)).catch(() => undefined);
+    return Number.parseInt(this.#podmanVersion ?? "") < 5;
+  }
+}
+
+function nonEmpty(items: string[]): string[] | undefined {
+  return items.length === 0 ? undefined : items;
+}
+
+/** The kernel checks the right to a port before it checks whether the port is free. */
+function tryListening(port: number): boolean {
+  try {
+    Deno.listen({ hostname: "127.0.0.1", port }).close();
+    return true;
+  } catch (error) {
+    return !(error instanceof Deno.errors.PermissionDenied);
+  }
+}

@@ -1,0 +1,47 @@
+/**
+ * Whether a device can run a workload. The agent, rollouts and previews all ask here, so they cannot disagree.
+ *
+ * @module
+ */
+import type { WorkloadSupport } from "./device.ts";
+import { entrySchemaOf } from "./fleet_deployment.ts";
+import type { PodmanV0, WorkloadContainer } from "./podman_workload.ts";
+
+/** Why a device cannot run a workload until someone changes the device. */
+export interface Unfitness {
+  readonly reason: "PodmanDisabled" | "UnknownWorkload" | "NotGranted" | "PackageMissing";
+  readonly error: string;
+}
+
+/** Undefined if nothing that the device has reported stands in the way. */
+export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV0): Unfitness | undefined {
+  if (support === undefined) return undefined;
+  if (!support.enabled) {
+    return { reason: "PodmanDisabled", error: "podman.enabled is not true in the agent's configuration" };
+  }
+  if (support.schema < entrySchemaOf(workload)) {
+    return { reason: "UnknownWorkload", error: "the agent is too old for some fields of the workload" };
+  }
+  const options = missingGrants(support, workload.containers);
+  if (options.length > 0) return { reason: "NotGranted", error: `it needs install.sh ${options.join(" ")}` };
+  const { missingPackages = [] } = support;
+  if (missingPackages.length > 0 && workload.containers.some(({ networkMode }) => networkMode === "deployment")) {
+    return { reason: "PackageMissing", error: `its network needs apt-get install ${missingPackages.join(" ")}` };
+  }
+  return undefined;
+}
+
+/** As options of `install.sh`, all at once, so that one visit to the device is enough. */
+function missingGrants(
+  { allowedDevices = [], lowestPort = 0 }: WorkloadSupport,
+  containers: readonly WorkloadContainer[],
+): string[] {
+  const sources = new Set(containers.flatMap(({ devices = [] }) => devices.map(({ source }) => source)));
+  const refused = [...sources].filter((source) => !allowedDevices.some((grant) => covers(grant, source)));
+  const port = Math.min(...containers.flatMap(({ ports = [] }) => ports.map(({ hostPort }) => hostPort)));
+  return [...refused.map((path) => `--allow-device ${path}`), ...port < lowestPort ? [`--lowest-port ${port}`] : []];
+}
+
+function covers(grant: string, path: string): boolean {
+  return grant.endsWith("*") ? path.startsWith(grant.slice(0, -1)) : `${path}/`.startsWith(`${grant}/`);
+}
