@@ -70,7 +70,11 @@ const capabilities = list(shortText, CAPABILITIES_MAX);
 /** Maximum number of paths that root may grant to containers. */
 export const ALLOWED_DEVICES_MAX = 32;
 /** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
-export const allowedDevice: Decoder<string> = text({ what: "a path below /dev", maxChars: 128, pattern: /^\/dev\/[!-~]+$/ });
+export const allowedDevice: Decoder<string> = text({
+  what: "a path below /dev",
+  maxChars: 128,
+  pattern: /^\/dev\/[!-~]+$/,
+});
 
 /** Decodes an agent's support for deployments. */
 export const workloadSupport: Decoder<WorkloadSupport> = object({

@@ -27,7 +27,13 @@ pure("a device's spec and status validate every field", () => {
     blocking: true,
     rolledBack: true,
   }];
-  const workloads = { enabled: true, schema: 4, allowedDevices: ["/dev/ttyS*"], lowestPort: 80, missingPackages: ["a"] };
+  const workloads = {
+    enabled: true,
+    schema: 4,
+    allowedDevices: ["/dev/ttyS*"],
+    lowestPort: 80,
+    missingPackages: ["a"],
+  };
   assertStrictDecoder(deviceStatus, {
     ...status,
     workloads,

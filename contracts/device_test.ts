@@ -7,8 +7,20 @@ import { pure } from "../testing/pure.ts";
 
 pure("a device info validates every field", () => {
   const updater = { ...info.updater, packageProblem: "it did not start" };
-  const workloads = { enabled: true, schema: 4, allowedDevices: ["/dev/ttyS*"], lowestPort: 80, missingPackages: ["a"] };
-  assertStrictDecoder(deviceInfo, { ...info, workloads, logs: true, updater, hold: { reason: "disk", until: info.updatedAt } });
+  const workloads = {
+    enabled: true,
+    schema: 4,
+    allowedDevices: ["/dev/ttyS*"],
+    lowestPort: 80,
+    missingPackages: ["a"],
+  };
+  assertStrictDecoder(deviceInfo, {
+    ...info,
+    workloads,
+    logs: true,
+    updater,
+    hold: { reason: "disk", until: info.updatedAt },
+  });
 });
 
 pure(

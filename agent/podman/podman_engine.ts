@@ -8,9 +8,8 @@ import { type Decoded, type Decoder, integer, list, object } from "../../contrac
 import { defined } from "../../contracts/defined.ts";
 import { errorText, isFleetError } from "../../contracts/errors.ts";
 import { CONTAINER_STOP_MAX_S } from "../../contracts/limits.ts";
-import { MODE_WORLD_ANY, readGuardedFile } from "../../lib/config/read_config.ts";
 import { withDeadline } from "../../lib/deadline.ts";
-import { loginOf } from "../../lib/oci/registry_auth.ts";
+import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { engineError, pullFailure, refusalOf } from "./engine_error.ts";
 import {
@@ -28,6 +27,7 @@ import {
   refusalText,
 } from "./podman_answers.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS, type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
+import { PodmanSecrets } from "./podman_secrets.ts";
 import {
   hasStrayDamagedLayer,
   hasTruncatedFile,
@@ -36,12 +36,11 @@ import {
   syncStorage,
 } from "./podman_storage.ts";
 import type { AnonymousVolume, ContainerDetails, ContainerEngine, ContainerSpec, EngineContainer } from "./port.ts";
+import { loginHeaders, storedLogin } from "./registry_login.ts";
 import { engineReference, type LogSettings, specGenerator } from "./spec_generator.ts";
 
 /** Timeout for an image pull, in ms: 500 MB at 1 Mbit/s takes over an hour, and Podman restarts interrupted layers. */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
-/** Maximum size of the registry credentials file, in bytes. */
-const REGISTRY_AUTH_MAX_BYTES = 64 * 1_024;
 /** Maximum size of one line of the progress of a pull, in bytes. */
 const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
 
@@ -67,6 +66,7 @@ interface PodmanEngineOptions {
 }
 
 export class PodmanEngine implements ContainerEngine {
+  readonly secretStore: PodmanSecrets;
   readonly #http: PodmanHttp;
   readonly #pullTimeoutMs: number;
   readonly #logSettings: LogSettings;
@@ -81,6 +81,7 @@ export class PodmanEngine implements ContainerEngine {
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#http = new PodmanHttp(socketPath, options.requestTimeoutMs);
+    this.secretStore = new PodmanSecrets(this.#http, () => this.#trySync());
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
@@ -224,7 +225,7 @@ export class PodmanEngine implements ContainerEngine {
     await this.#sync(CONTAINER_SYNC_MS).catch(() => {});
   }
 
-  async pull(image: string, signal: AbortSignal): Promise<string> {
+  async pull(image: string, signal: AbortSignal, login?: RegistryLogin): Promise<string> {
     const what = `pull ${image}`;
     await this.#removeStrayLayers(signal);
     // Podman returns 200 right away and reports the result at the end of the stream.
@@ -236,7 +237,7 @@ export class PodmanEngine implements ContainerEngine {
       method: "POST",
       path: "/libpod/images/pull",
       query,
-      headers: await this.#login(image, what),
+      headers: loginHeaders(login ?? await storedLogin(this.#registryAuthFile, image)),
       timeoutMs: this.#pullTimeoutMs,
       signal,
     } as const;
@@ -266,17 +267,6 @@ export class PodmanEngine implements ContainerEngine {
     const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
     // Whatever the answer, the pull may not need those layers.
     await this.#http.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
-  }
-
-  /** Read for each pull, so that credentials can be rotated without a restart. */
-  async #login(image: string, what: string): Promise<Record<string, string>> {
-    if (this.#registryAuthFile === undefined) return {};
-    try {
-      return await registryLogin(this.#registryAuthFile, image);
-    } catch (error) {
-      if (!isFleetError(error)) throw error;
-      throw engineError("E_ENGINE_PULL", `Cannot ${what}: ${error.message}`, error);
-    }
   }
 
   async freeBytes(): Promise<number | null> {
@@ -375,19 +365,4 @@ export class PodmanEngine implements ContainerEngine {
 
 function container(id: string): string {
   return `/libpod/containers/${encodeURIComponent(id)}`;
-}
-
-/**
- * The authentication header for pulling an image; empty if the file has no login for its registry.
- *
- * @throws {FleetError} if the file or the login is unusable; messages never contain a secret
- */
-async function registryLogin(path: string, image: string): Promise<Record<string, string>> {
-  const guard = { what: "the registry auth file", maxBytes: REGISTRY_AUTH_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
-  const text = new TextDecoder().decode(await readGuardedFile(path, guard));
-  const login = loginOf(text, image.split("/")[0] ?? "", path);
-  if (login === undefined) return {};
-  const bytes = new TextEncoder().encode(JSON.stringify({ username: login.user, password: login.password }));
-  const base64 = btoa(String.fromCharCode(...bytes));
-  return { "x-registry-auth": base64.replaceAll("+", "-").replaceAll("/", "_") };
 }

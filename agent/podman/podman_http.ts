@@ -24,6 +24,7 @@ export interface PodmanRequest {
   /** Without the version prefix: `/libpod/containers/json`. */
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
+  /** Bytes are sent as they are, anything else as JSON. */
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   /** Default {@link PODMAN_REQUEST_TIMEOUT_MS}. */
@@ -112,7 +113,9 @@ export class PodmanHttp {
   }
 
   #send({ body, headers, method, path, query }: PodmanRequest, signal: AbortSignal): Promise<IncomingMessage> {
-    const text = body === undefined ? undefined : JSON.stringify(body);
+    const isRaw = body instanceof Uint8Array;
+    const bytes = isRaw || body === undefined ? body : new TextEncoder().encode(JSON.stringify(body));
+    const type = isRaw ? "application/octet-stream" : "application/json";
     const search = query === undefined ? "" : `?${new URLSearchParams(query)}`;
     return new Promise((resolve, reject) => {
       const sent = httpRequest({
@@ -123,9 +126,7 @@ export class PodmanHttp {
           host: "podman",
           connection: "close",
           ...headers,
-          ...(text === undefined
-            ? {}
-            : { "content-type": "application/json", "content-length": new TextEncoder().encode(text).byteLength }),
+          ...bytes && { "content-type": type, "content-length": bytes.byteLength },
         },
         // No keep-alive: Podman could close an idle connection just as we reuse it.
         agent: false,
@@ -135,7 +136,7 @@ export class PodmanHttp {
       });
       sent.on("error", reject);
       onAbort(signal, () => sent.destroy(signal.reason));
-      if (!signal.aborted) sent.end(text);
+      if (!signal.aborted) sent.end(bytes);
     });
   }
 }

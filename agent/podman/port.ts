@@ -14,6 +14,7 @@
  * | `E_ENGINE_DISK_FULL` | environment | the pull ran out of disk space |
  * | `E_ENGINE_NAME_TAKEN` | policy | another container has the name |
  * | `E_ENGINE_NO_SECRET` | policy | a required secret is not on the device |
+ * | `E_ENGINE_NO_HARDWARE` | policy | a required device node is not there |
  * | `E_ENGINE_NO_CONTAINER` | policy | the container does not exist |
  * | `E_ENGINE_DAMAGED` | environment | the engine cannot read the layers of an image or container |
  * | `E_ENGINE_REFUSED` | policy | any other refusal, with the engine's message |
@@ -25,6 +26,7 @@
  */
 
 import type { ContainerContent } from "../../contracts/container_content.ts";
+import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
 /** Any further engine state, such as paused or stopping, is `other`; such a container is left alone. */
 export type ContainerPhase = "created" | "running" | "exited" | "other";
@@ -71,7 +73,18 @@ export interface ContainerDetails {
   readonly isDamaged: boolean;
 }
 
+/** The secrets that containers can name. */
+export interface SecretStore {
+  /** Unordered. */
+  names(): Promise<string[]>;
+  /** Fails if the name is taken. */
+  create(name: string, value: Uint8Array): Promise<void>;
+  /** Removes it even if a container needs it. Does nothing if it is missing. */
+  remove(name: string): Promise<void>;
+}
+
 export interface ContainerEngine {
+  readonly secretStore: SecretStore;
   /** Also serves as a reachability check. */
   version(signal?: AbortSignal): Promise<string>;
   /** Containers in any phase that have all the labels, unordered. A null value matches any value. */
@@ -85,8 +98,10 @@ export interface ContainerEngine {
   /**
    * Pulls an image, writes it to the disk and returns its ID. The engine keeps what it can of an aborted pull. It reuses
    * the layers that it has, even damaged ones, until the last image with them is removed.
+   *
+   * @param login Used instead of the device's own login to that registry
    */
-  pull(image: string, signal: AbortSignal): Promise<string>;
+  pull(image: string, signal: AbortSignal, login?: RegistryLogin): Promise<string>;
   /** The space left for images, in bytes; null if unknown. */
   freeBytes(): Promise<number | null>;
   /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */

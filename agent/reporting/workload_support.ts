@@ -6,7 +6,7 @@
 import { existsSync } from "node:fs";
 import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
-import { allowedDevice, ALLOWED_DEVICES_MAX, type WorkloadSupport } from "../../contracts/device.ts";
+import { ALLOWED_DEVICES_MAX, allowedDevice, type WorkloadSupport } from "../../contracts/device.ts";
 import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/fleet_deployment.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";

@@ -12,6 +12,7 @@ import type { ExposedBinds } from "../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { containerSpec } from "./container_labels.ts";
 import type { ContainerSurvey } from "./container_survey.ts";
+import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import type { ImagePuller } from "./images.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import type { Problem } from "./plan_containers.ts";
@@ -26,6 +27,7 @@ export interface ApplyOptions {
   readonly exposedBinds: ExposedBinds;
   readonly gate: Pick<MutationGate, "run">;
   readonly puller: ImagePuller;
+  readonly secrets: Pick<DeliveredSecrets, "provide">;
   readonly survey: Pick<ContainerSurvey, "created" | "refusedRemoval" | "volumesOf">;
   /** The whole plan, since a repair depends on the other slots that hold the damaged layer. */
   readonly slots?: readonly SlotPlan[];
@@ -78,7 +80,7 @@ export async function outcomeOf(work: () => Promise<Applied>): Promise<Applied> 
 }
 
 /**
- * Executes only the pulls of several slots.
+ * Executes only the pulls of several slots, and fetches their secrets.
  *
  * @param pullKeyOf A slot's key for the puller
  * @returns whether all images are on the device
@@ -90,6 +92,8 @@ export async function fetchImages(
 ): Promise<boolean> {
   let areThere = true;
   for (const slot of slots) {
+    const { key, wanted } = slot;
+    if (wanted !== undefined) await blaming(key, () => during("create", () => options.secrets.provide(wanted)));
     for (const step of slot.steps.filter((step) => step.kind === "pull")) {
       options.onProgress();
       if (!await blaming(slot.key, () => fetchImage({ ...slot, key: pullKeyOf(slot) }, step, options))) {
@@ -190,12 +194,13 @@ function planned<T>(value: T | null | undefined): T {
 export async function createContainer(
   { imageId, key, owner, wanted }: SlotPlan,
   name: string,
-  { engine, exposedBinds, onProgress, survey }: ApplyOptions,
+  { engine, exposedBinds, onProgress, secrets, survey }: ApplyOptions,
 ): Promise<string> {
   for (const { source, type } of wanted?.volumes ?? []) {
     const exposed = type === "bind" ? await exposedBinds(source) : undefined;
     if (exposed !== undefined) throw new StepFailure("InvalidWorkload", `volume ${exposureText(source, exposed)}`);
   }
+  await during("create", () => secrets.provide(planned(wanted)));
   const spec = containerSpec(planned(wanted), owner, name);
   const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(key) });
   const id = await during("create", () =>
@@ -223,6 +228,7 @@ const CODE_REASONS: Readonly<Record<string, DeploymentReason>> = {
   E_ENGINE_NO_IMAGE: "ImageUnavailable",
   E_ENGINE_NAME_TAKEN: "NameTaken",
   E_ENGINE_NO_SECRET: "SecretMissing",
+  E_ENGINE_NO_HARDWARE: "HardwareMissing",
 };
 
 /** A failure that affects only one deployment. */

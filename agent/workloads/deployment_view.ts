@@ -7,8 +7,9 @@ import { accepts } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import type { ContainerState, DeploymentPhase, DeploymentReason } from "../../contracts/fleet_deployment.ts";
 import { bounded, uuid } from "../../contracts/formats.ts";
+import { valuesDigest } from "../../contracts/secrets.ts";
 import type { EngineContainer } from "../podman/port.ts";
-import type { HeldState } from "./desired_state.ts";
+import type { HeldEntry, HeldState } from "./desired_state.ts";
 import type { ContainerPlan, Problem } from "./plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan } from "./plan_slots.ts";
 
@@ -17,6 +18,7 @@ export interface DeploymentView {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
+  readonly values?: string;
   readonly phase: DeploymentPhase;
   readonly reason?: DeploymentReason;
   readonly error?: string;
@@ -48,9 +50,9 @@ interface SlotView {
 export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: SlotFacts): DeploymentView[] {
   const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
   const views: DeploymentView[] = [];
-  for (const [deploymentId, { generation, name }] of held.entries) {
+  for (const [deploymentId, entry] of held.entries) {
     const alone = plan.leftAlone.get(deploymentId);
-    const identity = { deploymentId, name, generation };
+    const identity = identityOf(entry);
     views.push(
       alone === undefined
         ? { ...identity, ...summarize(slots.get(deploymentId) ?? [], facts) }
@@ -67,6 +69,11 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
     views.push({ deploymentId, ...removal(removed, facts) });
   }
   return views;
+}
+
+/** Ties a status to its entry. */
+function identityOf({ deploymentId, generation, name, values }: HeldEntry) {
+  return defined({ deploymentId, name, generation, values: valuesDigest(values) });
 }
 
 function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {
@@ -163,10 +170,8 @@ function pausedOrBusy(state: string): SlotView {
 
 /** With Podman disabled, every desired deployment fails with `PodmanDisabled`. */
 export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
-  return [...held.entries].map(([deploymentId, { generation, name }]) => ({
-    deploymentId,
-    name,
-    generation,
+  return [...held.entries.values()].map((entry) => ({
+    ...identityOf(entry),
     phase: "failed",
     reason: "PodmanDisabled",
     error: "podman.enabled is not true in the device's configuration",

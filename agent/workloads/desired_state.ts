@@ -5,12 +5,13 @@
  * @module
  */
 import { desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
-import { parseJson } from "../../contracts/codec.ts";
+import { accepts, object, optional, parseJson } from "../../contracts/codec.ts";
 import { defined } from "../../contracts/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/errors.ts";
 import {
   type DeploymentReason,
   DESIRED_ENTRY_SCHEMA_NEWEST,
+  type DesiredDeployment,
   desiredDeployment,
   type DesiredEntry,
   desiredEntry,
@@ -19,6 +20,7 @@ import {
 import { bounded } from "../../contracts/formats.ts";
 import { DESIRED_ENTRIES_MAX, DESIRED_STATE_MAX_BYTES } from "../../contracts/limits.ts";
 import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import { deviceValues, registryLogins } from "../../contracts/secrets.ts";
 import { volumeProblems } from "../../contracts/workload_rules.ts";
 
 export interface SnapshotValue {
@@ -26,7 +28,7 @@ export interface SnapshotValue {
   readonly value: Uint8Array;
 }
 
-export interface HeldEntry extends DesiredEntry {
+export interface HeldEntry extends DesiredEntry, Pick<DesiredDeployment, "logins" | "values"> {
   readonly workload: DesiredWorkload;
 }
 
@@ -99,10 +101,15 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
   }
 }
 
+/** Read even if the workload is unusable, because the status must say which values it is about. */
+const delivered = object({ values: optional(deviceValues), logins: optional(registryLogins) });
+
 function entryAt(token: string, value: Uint8Array): HeldEntry {
   const document = parseJson(value, { maxBytes: DESIRED_STATE_MAX_BYTES });
   const entry = desiredEntry(document, "");
-  if (entry.deploymentId === token) return { ...entry, workload: readWorkload(document) };
+  if (entry.deploymentId === token) {
+    return { ...entry, ...accepts(delivered, document) && delivered(document, ""), workload: readWorkload(document) };
+  }
   throw new FleetError(`deploymentId: is ${entry.deploymentId}, the key says ${token}`, {
     code: "E_DECODE",
     failureClass: "policy",

@@ -6,6 +6,7 @@
 import { isFleetError } from "../../contracts/errors.ts";
 import { onAbort } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
+import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { FETCHED_IMAGES_MAX } from "../config.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import type { KeptImages } from "./deployment_record.ts";
@@ -19,6 +20,8 @@ const FULL_RETRY_MAX_MS = 24 * 60 * 60_000;
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 
 type ImageEngine = Pick<ContainerEngine, "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage">;
+
+type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 
 /** The images that the device has a use for. */
 interface Reserved {
@@ -41,6 +44,7 @@ export class FetchedImages {
   readonly #engine: ImageEngine;
   readonly #keep: number;
   readonly #clock: Clock;
+  readonly #loginFor: LoginFor;
   /** By image reference. */
   readonly #fullDisks = new Map<string, FullDisk>();
   #reserved: Reserved = { wanted: new Map(), kept: { needed: new Set(), spare: new Set() } };
@@ -48,10 +52,11 @@ export class FetchedImages {
   #images: readonly FetchedImage[] = [];
 
   /** @param keep How many unused images to keep */
-  constructor(engine: ImageEngine, keep: number, clock: Clock) {
+  constructor(engine: ImageEngine, keep: number, clock: Clock, loginFor: LoginFor) {
     this.#engine = engine;
     this.#keep = keep;
     this.#clock = clock;
+    this.#loginFor = loginFor;
   }
 
   /** Restores the list that the previous agent process saved. */
@@ -96,7 +101,7 @@ export class FetchedImages {
     if (last !== undefined && !await this.#makeRoom() && await this.#isStillFull(last)) throw last.error;
     while (true) {
       try {
-        const id = await this.#engine.pull(image, signal);
+        const id = await this.#engine.pull(image, signal, await this.#loginFor(image));
         this.#fullDisks.delete(image);
         return id;
       } catch (error) {

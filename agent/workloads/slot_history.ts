@@ -145,6 +145,14 @@ export class SlotHistory {
     }
   }
 
+  /** Lets the slots try again at once for which something has arrived without a new generation. */
+  renew({ hasNewLogin, withNewValues }: { hasNewLogin: boolean; withNewValues: readonly string[] }): void {
+    for (const [key, history] of this.#slots) {
+      if (withNewValues.some((deploymentId) => key.startsWith(slotKey(deploymentId, "")))) this.#slots.delete(key);
+      else if (hasNewLogin && history.failure?.reason === "ImageUnavailable") history.tries = history.notBeforeMs = 0;
+    }
+  }
+
   failed(slot: SlotPlan, failure: Problem, nowMs: number): void {
     const history = this.#of(slot);
     history.failure = failure;

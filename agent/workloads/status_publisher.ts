@@ -162,7 +162,8 @@ export class StatusPublisher {
     for (let tries = 0; tries < 2; tries++) {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
-      const since = present?.phase === view.phase && present.generation === view.generation ? present.since : at;
+      const isSame = present?.phase === view.phase && present.generation === view.generation;
+      const since = isSame && present.values === view.values ? present.since : at;
       const next = { schema: 1, deviceId, deploymentId, ...view, containers: [...view.containers], since };
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;

@@ -26,6 +26,7 @@ import {
 } from "./apply_steps.ts";
 import { LABELS } from "./container_labels.ts";
 import { ContainerSurvey } from "./container_survey.ts";
+import { DeliveredSecrets, type ReadDelivered } from "./delivered_secrets.ts";
 import { changesOf, DeploymentChanges, type Trial } from "./deployment_changes.ts";
 import { keptImages } from "./deployment_record.ts";
 import { awaitsHealth } from "./deployment_view.ts";
@@ -46,6 +47,7 @@ interface WorkloadLoopOptions {
   readonly exposedBinds: ExposedBinds;
   readonly gate: MutationGate;
   readonly held: () => HeldState;
+  readonly readDelivered?: ReadDelivered;
   readonly statuses: Pick<StatusPublisher, "show">;
   readonly blockers: Blockers;
   readonly clock: Clock;
@@ -67,6 +69,7 @@ export class WorkloadLoop {
   readonly #restarts: Restarts;
   readonly #images: FetchedImages;
   readonly #puller: ImagePuller;
+  readonly #secrets: DeliveredSecrets;
   readonly #survey: ContainerSurvey;
   readonly #wakeUp: WakeUp;
   readonly #changes: DeploymentChanges;
@@ -86,7 +89,8 @@ export class WorkloadLoop {
     this.#wakeUp = new WakeUp(options.clock);
     this.#history = new SlotHistory(options.backoff);
     this.#restarts = new Restarts(options);
-    this.#images = new FetchedImages(options.engine, options.unusedImages, options.clock);
+    const secrets = this.#secrets = new DeliveredSecrets(options);
+    this.#images = new FetchedImages(options.engine, options.unusedImages, options.clock, (of) => secrets.loginFor(of));
     this.#puller = new ImagePuller(this.#images, () => this.wake());
     this.#survey = new ContainerSurvey(options.engine, options.deviceId);
     this.#changes = new DeploymentChanges({
@@ -173,6 +177,8 @@ export class WorkloadLoop {
     // A repair removes a container before the next one exists. Only the saved list leads to its volumes in between.
     const mayRepair = await this.#save();
     const desired = held();
+    const news = this.#secrets.news(desired);
+    for (const history of [this.#history, this.#changes.attempts]) history.renew(news);
     const plan = this.#plan(desired, containers, mayRepair);
     const onTrial = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
     const slots = plan.slots.filter(({ key, owner, wanted }) =>
@@ -202,6 +208,7 @@ export class WorkloadLoop {
     }
     if (changed) return true;
     this.#show(desired, plan, new Map([...trials, ...this.#changes.trials]));
+    await this.#secrets.prune(desired, this.#changes.records.values(), containers);
     // An image is only known to be unused when both the desired and the actual state are fully known.
     if (this.#mustPrune && isAllKnown && trials.size + this.#changes.trials.size === 0) {
       await this.#prune(containers);
@@ -221,7 +228,7 @@ export class WorkloadLoop {
     signal: AbortSignal,
   ): Promise<boolean | null> {
     const { clock, gate, held } = this.#options;
-    const options = { ...this.#options, slots, puller: this.#puller, survey: this.#survey };
+    const options = { ...this.#options, slots, puller: this.#puller, secrets: this.#secrets, survey: this.#survey };
     const isStale = () => !gate.isOpen || signal.aborted || held() !== desired || this.#failedLists > 0;
     /** By the ID of a new deployment. */
     const hasImages = new Map<string, boolean>();

@@ -10,6 +10,7 @@ import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
+import { plainState } from "../../agent/workloads/plain_workload.ts";
 import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
@@ -36,6 +37,7 @@ export class WorkloadLife {
       exposedBinds: world.exposedBinds,
       gate: this.gate,
       held: () => world.held,
+      readDelivered: (version) => Promise.resolve(world.delivered.get(version) ?? null),
       statuses: { show: (views) => this.#show(views) },
       blockers: this.blockers,
       clock: world.clock,
@@ -85,6 +87,8 @@ export class WorkloadWorld {
   held: HeldState = NOTHING_HELD;
   /** State that survives an agent restart. */
   kept: KeptWorkloads = NOTHING_KEPT;
+  /** The device's documents in `device-secrets`, by version. */
+  readonly delivered = new Map<string, Uint8Array>();
   isDiskFull = false;
   /** What a path of the device leads to. */
   exposedBinds: ExposedBinds = () => Promise.resolve(undefined);
@@ -133,7 +137,7 @@ export class WorkloadWorld {
 
   /** Desires entries, as a whole snapshot does. */
   desire(entries: readonly HeldEntry[], changes: Partial<HeldState> = {}): void {
-    this.held = heldOf(entries, changes);
+    this.held = plainState(heldOf(entries, changes), DEVICE_ID);
     this.#life?.loop.wake();
   }
 

@@ -10,6 +10,7 @@ import type {
   ContainerEngine,
   ContainerSpec,
   EngineContainer,
+  SecretStore,
 } from "../../agent/podman/port.ts";
 import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
 
@@ -33,6 +34,21 @@ export class FakeEngine implements ContainerEngine {
   readonly images = new Set<string>();
   readonly registry = new Map<string, RegistryAnswer>();
   readonly secrets = new Set<string>();
+  /** Holds the names only. */
+  readonly secretStore: SecretStore = {
+    names: () => Promise.resolve([...this.secrets]),
+    create: async (name) => {
+      await this.#call(`add secret ${name}`);
+      if (this.secrets.has(name)) throw engineError("E_ENGINE_REFUSED", `Cannot create ${name}: secret name in use`);
+      this.secrets.add(name);
+    },
+    remove: async (name) => {
+      await this.#call(`drop secret ${name}`);
+      this.secrets.delete(name);
+    },
+  };
+  /** The password that every pull needs, if any. */
+  password: string | undefined;
   readonly volumes = new Map<string, "named" | "anonymous">();
   /** The paths of each image's `VOLUME`s. By default an image of a registry has `/anonymous`. */
   readonly declared = new Map<string, readonly string[]>();
@@ -90,9 +106,10 @@ export class FakeEngine implements ContainerEngine {
     return { volumes: this.volumesOf(id), isDamaged: this.#must(id, "inspect").isDamaged ?? false };
   }
 
-  async pull(image: string, signal: AbortSignal): Promise<string> {
+  async pull(image: string, signal: AbortSignal, login?: { readonly password: string }): Promise<string> {
     signal.throwIfAborted();
     await this.#call(`pull ${image}`);
+    if (this.password !== undefined && login?.password !== this.password) throw pullFailure(image, "unauthorized");
     const answer = this.registry.get(image) ?? { error: "manifest unknown" };
     if (answer instanceof Promise) {
       const aborted = new Promise<never>((_, reject) =>

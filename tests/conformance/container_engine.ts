@@ -172,6 +172,11 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const secrets = [{ name: "shop-key", env: "" }, { name: "shop-key", env: "KEY" }];
       await assertCode(() => engine.create(spec(world, "app", { secrets })), "E_ENGINE_NO_SECRET");
       await world.secret("shop-key", "s3cret");
+      await engine.secretStore.create("other", new Uint8Array([0, 255]));
+      await assertCode(() => engine.secretStore.create("other", new Uint8Array(1)), "E_ENGINE_REFUSED");
+      assertEquals((await engine.secretStore.names()).sort(), ["other", "shop-key"]);
+      for (const _ of ["present", "missing"]) await engine.secretStore.remove("other");
+      assertEquals(await engine.secretStore.names(), ["shop-key"]);
       // It ends with 7 if both are as they must be.
       const test = '[ "$(cat /run/secrets/shop-key)" = s3cret ] && [ "$KEY" = s3cret ] && exit 7';
       await engine.start(await engine.create(spec(world, "app", { secrets, command: ["/bin/sh", "-c", test] })));

@@ -1,0 +1,80 @@
+/**
+ * Turns the desired state into what it means on this device, before anything is planned. Pure.
+ *
+ * The device's ID and labels become ordinary variables, and a delivered secret becomes a secret of Podman whose name
+ * holds its version. A new value is thus a change like any other, with the same trial and the same way back.
+ *
+ * @module
+ */
+import type { WorkloadSupport } from "../../contracts/device.ts";
+import { whyUnfit } from "../../contracts/device_fitness.ts";
+import { sha256Hex } from "../../contracts/digest.ts";
+import { bounded } from "../../contracts/formats.ts";
+import type { WorkloadContainer } from "../../contracts/podman_workload.ts";
+import type { DeviceValues } from "../../contracts/secrets.ts";
+import type { HeldEntry, HeldState } from "./desired_state.ts";
+
+/** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
+const NAME_KEPT_CHARS = 32;
+
+/** @param support Undefined while it is unknown */
+export function plainState(held: HeldState, deviceId: string, support?: WorkloadSupport): HeldState {
+  const entries = [...held.entries].map(([token, entry]) =>
+    [token, { ...entry, workload: plainWorkload(entry, deviceId, support) }] as const
+  );
+  return { ...held, entries: new Map(entries) };
+}
+
+function plainWorkload(
+  { values = {}, workload }: HeldEntry,
+  deviceId: string,
+  support: WorkloadSupport | undefined,
+): HeldEntry["workload"] {
+  if (workload.kind !== "containers") return workload;
+  const unfit = whyUnfit(support, { containers: [...workload.containers] });
+  if (unfit !== undefined) return { kind: "unusable", reason: unfit.reason, error: bounded(unfit.error) };
+  const containers: WorkloadContainer[] = [];
+  for (const { deviceEnv = {}, ...container } of workload.containers) {
+    const variables: [string, string][] = [];
+    for (const [variable, { default: fallback, from, label = "" }] of Object.entries(deviceEnv)) {
+      const value = from === "id" ? deviceId : own(values.labels, label) ?? fallback;
+      if (value === undefined) {
+        const error = `${container.name}: the device has no label ${label}, and ${variable} has no default`;
+        return { kind: "unusable", reason: "LabelMissing", error };
+      }
+      variables.push([variable, value]);
+    }
+    containers.push({
+      ...container,
+      ...variables.length > 0 && { env: { ...container.env, ...Object.fromEntries(variables) } },
+      ...container.secrets && { secrets: container.secrets.map((secret) => plainSecret(secret, deviceId, values)) },
+    });
+  }
+  return { kind: "containers", containers };
+}
+
+type UsedSecret = NonNullable<WorkloadContainer["secrets"]>[number];
+
+function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceValues): UsedSecret {
+  const version = own(secrets, secret.name);
+  if (version === undefined) return secret;
+  const name = secret.name.slice(0, NAME_KEPT_CHARS) + markOf(deviceId) + version;
+  return secret.env === undefined
+    ? { name, target: secret.target ?? `/run/secrets/${secret.name}` }
+    : { ...secret, name };
+}
+
+/** The version in the name of a Podman secret; undefined unless the secret was delivered to this device. */
+export function deliveredVersion(name: string, deviceId: string): string | undefined {
+  const [, mark, version] = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/.exec(name) ?? [];
+  return mark === markOf(deviceId) ? version : undefined;
+}
+
+/** As with containers, an agent leaves alone what was made under another device ID. */
+function markOf(deviceId: string): string {
+  return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;
+}
+
+function own(values: Readonly<Record<string, string>> = {}, key: string): string | undefined {
+  return Object.hasOwn(values, key) ? values[key] : undefined;
+}
