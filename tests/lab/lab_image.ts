@@ -56,6 +56,7 @@ const PACKAGES = [
   "passt",
   "netavark",
   "aardvark-dns",
+  "iptables",
   // Scenarios make container images of it, and ask sockets with the other.
   "busybox-static",
   "curl",
