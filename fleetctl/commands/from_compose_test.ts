@@ -165,7 +165,7 @@ Deno.test("from-compose carries the project's files, and gives what is written a
       `volumes: ["./conf/:/etc/app/:ro", "./site:/site", "./data:/data", "~/media:/media", "db:/db", "kept:/kept", /cache,
         "/dev/bus/usb:/dev/bus/usb", {type: tmpfs, target: /tmp, tmpfs: {size: 1048576}}],
       configs: [{source: motd, target: /etc/motd, mode: 0440, uid: "7"}]`,
-      "volumes: {db: null, kept: {name: old}, unused: {driver: nfs}}\nconfigs: {motd: {content: hello}}",
+      "volumes: {db: null, kept: {external: {name: old}}, unused: {driver: nfs}}\nconfigs: {motd: {content: hello}}",
     ),
     { "conf/sub/run.sh": "exit", "conf/icon": Uint8Array.of(0, 255), "site/index": "\ufeffa\r\n", "data/.gitkeep": "" },
   );
@@ -177,7 +177,7 @@ Deno.test("from-compose carries the project's files, and gives what is written a
   ]);
   assertEquals(
     first.volumes?.map(({ source }) => source),
-    ["shop_site", "shop_data", "shop_home_media", "shop_db", "old", "shop_web_cache"],
+    ["shop_folder_site", "shop_folder_data", "shop_folder_home_media", "shop_db", "old", "shop_anonymous_web_cache"],
   );
   assertEquals([first.devices, first.tmpfs], [[{ source: "/dev/bus/usb" }], [{ target: "/tmp", sizeMiB: 1 }]]);
 });
@@ -186,7 +186,16 @@ Deno.test("from-compose lets one service read the folder that another writes", a
   const { first, others } = await converted(
     web(`volumes: ["./out:/in:ro"]`, `  job: {image: a, volumes: ["./out:/out"]}`),
   );
-  assertEquals([first, ...others].map(({ volumes }) => volumes?.[0]?.source), ["shop_out", "shop_out"]);
+  assertEquals([first, ...others].map(({ volumes }) => volumes?.[0]?.source), ["shop_folder_out", "shop_folder_out"]);
+});
+
+Deno.test("from-compose only notes an override file that was not named, and a pasted space in a comment", async () => {
+  const { err, first } = await converted(`# shop\n${web("user: a # note\u00a0: x\n  ")}`, {
+    "compose.override.yaml": web("user: b"),
+  });
+  assertEquals(first.user, "a");
+  assertStringIncludes(err, "compose.yaml:3: note: has a no-break space");
+  assertStringIncludes(err, "compose.override.yaml: note: is not read");
 });
 
 Deno.test("from-compose packs a folder that would not fit otherwise", async () => {
@@ -247,7 +256,7 @@ Deno.test("from-compose fails on a key that changes the stack, until it is waive
 Deno.test("from-compose names the cause of a wrong file, which no waiver excuses", async () => {
   const wrong: [compose: string, message: string][] = [
     ["web:\n  image: nginx", "has no services"],
-    ["services:\n  web:\n  \u00a0\u00a0image: nginx", "compose.yaml:3: has a no-break space"],
+    ["services:\n  web:\n  \u00a0\u00a0image: nginx", "compose.yaml:3: note: has a no-break space"],
     ["services: {web: {}}", "services.web: has no image"],
     [web("ports: ['1-2:1-3']"), "compose.yaml:2: error: services.web.ports[0]: has ranges of different lengths"],
     [web("ports: ['70000:80']"), "services.web: in the manifest, ports[0].hostPort: is 70000"],

@@ -26,6 +26,8 @@ export interface Layer {
 
 /** Locating a finding walks the file, and nobody reads more than these. */
 const LOCATED_MAX = 500;
+/** More than any list of a container may have. Mounts are compared with each other, so their number must be small. */
+const ITEMS_MAX = 256;
 
 export class Field {
   /** The keys that were asked for. */
@@ -74,7 +76,10 @@ export class Field {
 
   /** The items of all layers' lists. A single value counts as a list of one. */
   items(): Field[] {
-    return this.#items ??= this.layers.flatMap(itemsOf).map((layer, index) => this.#child(index, [layer]));
+    if (this.#items !== undefined) return this.#items;
+    const layers = this.layers.flatMap(itemsOf);
+    if (layers.length > ITEMS_MAX) this.error(`has ${layers.length} items, at most ${ITEMS_MAX}`);
+    return this.#items = layers.slice(0, ITEMS_MAX).map((layer, index) => this.#child(index, [layer]));
   }
 
   /** The members of a mapping that may also be written as a list of `NAME` or `NAME=VALUE`. */

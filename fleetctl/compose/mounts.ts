@@ -119,15 +119,18 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
     const [sizeMiB, mode] = [options.get("size").read(mebibytes), options.get("mode").read(numericMode)];
     return { tmpfs: [defined({ target, sizeMiB, mode })] };
   }
-  if (source === "") return volume(mount, "named", volumeName(context.deployment, service.key + target));
+  if (source === "") return volume(mount, "named", volumeName(context.deployment, "anonymous", service.key + target));
   const declared = context.root.get("volumes").get(source);
   if (declared.layers.length === 0) field.error(`names ${source}, which is not under the top-level volumes`);
-  const isExternal = declared.get("external").read(truth);
+  const external = declared.get("external");
+  // Older files write `external: {name: NAME}`.
+  const isExternal = external.isMapping || external.read(truth);
   if ((declared.get("driver").text() ?? "local") !== "local") {
     declared.get("driver").loss("devices have only local volumes; mount the storage on the device, and name its path");
   }
-  const name = declared.get("name").text() ?? (isExternal ? source : `${context.deployment}_${source}`);
-  if (isExternal) declared.get("external").note(`a device that has no volume ${name} creates an empty one`);
+  const name = (external.isMapping ? external : declared).get("name").text() ??
+    (isExternal ? source : `${context.deployment}_${source}`);
+  if (isExternal) external.note(`a device that has no volume ${name} creates an empty one`);
   return volume(mount, "named", name);
 }
 
@@ -135,10 +138,10 @@ function volume({ readOnly, target }: Mount, type: Volume["type"], source: strin
   return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined })] };
 }
 
-/** Volume names count for the whole device, so they begin with the deployment's. */
-function volumeName(deployment: string, path: string): string {
-  return [deployment, ...path.replace(/^\.\//, "").replaceAll("..", "up").replace("~", "home").split(/[^\w.-]+/)]
-    .filter(Boolean).join("_");
+/** Names count for the whole device. `kind` keeps `./data` apart from a volume called `data`. */
+function volumeName(deployment: string, kind: "folder" | "anonymous", path: string): string {
+  const plain = path.replace(/^\.\//, "").replace(/^~/, "home").replaceAll("/", "_");
+  return `${deployment}_${kind}_${plain.replace(/[^\w.-]/g, (other) => `x${other.charCodeAt(0).toString(16)}`)}`;
 }
 
 function devicePathMount(mount: Mount): Mounted {
@@ -160,9 +163,12 @@ async function localMount(mount: Mount, { deployment, mounts, root }: MountConte
   const { field, source, target } = mount;
   // `~` is a home on the machine that runs the stack, and nothing of this user's belongs in a manifest.
   const isHome = source.startsWith("~");
-  const shown = isHome ? source : `./${relative(root.file.folder, source)}`;
+  const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
   const files = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field));
+  if (files.length > 0 && shown.startsWith("../")) {
+    field.note(`${shown} is outside the project; check that it may be carried`);
+  }
   if (info?.isDirectory === false) {
     if (!mount.readOnly) {
       field.note(`${shown} travels in the manifest, so changes to it do not last; add :ro if there are none`);
@@ -180,7 +186,7 @@ async function localMount(mount: Mount, { deployment, mounts, root }: MountConte
     field.loss(`would not show what ${inner.field.path[1]} writes below ${shown}; mount the same folder in both`);
   }
   if (!isWritten) return { files };
-  const name = volumeName(deployment, shown);
+  const name = volumeName(deployment, "folder", shown);
   field.note(
     files.length === 0
       ? `${shown} becomes the volume ${name}, which starts with what the image has there`
@@ -213,6 +219,7 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   if (content !== undefined) return checked(item, [{ target, ...access, content }]);
   const path = file.read((name) => resolve(file.file.folder, name));
   if (path === undefined || await statIfPresent(path) === undefined) {
+    declared.settle();
     return item.error(`the top-level configs give ${source} no content, variable or file that exists`) ?? [];
   }
   return checked(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));

@@ -9,7 +9,7 @@ import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/limits.ts";
 import { writtenText } from "../../lib/config/written_text.ts";
 import { readInput } from "../manifest/read_input.ts";
 import { readYamlDocuments } from "../manifest/yaml_documents.ts";
-import { Field, type Layer } from "./field.ts";
+import { type ComposeFile, Field, type Layer } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { statIfPresent } from "./local_files.ts";
 import { parseEnvFile, type Variables } from "./variables.ts";
@@ -39,10 +39,14 @@ export interface Project {
 export async function readProject(options: ProjectOptions, findings: Finding[]): Promise<Project> {
   const folder = dirname(resolve(options.files[0] ?? ""));
   const variables = await readVariables(options, folder, findings);
-  const layers = await Promise.all(options.files.map((name) => readLayers(name, folder, variables)));
+  const layers = await Promise.all(options.files.map((name) => readLayers({ name, folder, variables }, findings)));
   const root = new Field([], layers.flat(), findings);
   // The deployment has a name of its own, and Compose itself ignores the version.
   for (const key of ["name", "version"]) root.get(key);
+  const override = options.files.join().replace(/\.ya?ml$/, ".override$&");
+  if (options.files.length === 1 && override !== options.files[0] && await statIfPresent(override)) {
+    findings.push({ kind: "note", place: override, path: [], message: "is not read; to merge it, name it as well" });
+  }
 
   const profiles = options.profile ?? variables.get("COMPOSE_PROFILES")?.split(",").map((name) => name.trim()) ?? [];
   const all = root.get("services");
@@ -87,14 +91,20 @@ export async function readEnvFile(name: string, outer: Variables, parse = parseE
   }
 }
 
-async function readLayers(name: string, folder: string, variables: ReadonlyMap<string, string>): Promise<Layer[]> {
+async function readLayers(file: Omit<ComposeFile, "lineOf">, findings: Finding[]): Promise<Layer[]> {
+  const { name } = file;
   const bytes = await readInput(name, FILE_MAX_BYTES);
   try {
     return readYamlDocuments(bytes, YAML_BOUNDS).map(({ invisible, lineOf, problem, value }) => {
       const pasted = invisible();
-      if (pasted !== undefined) throw unreadable(`${name}:${pasted.line}: has a ${pasted.name}; retype the line`);
+      if (pasted !== undefined) {
+        const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
+        if (!Object.hasOwn(value ?? {}, "services")) throw unreadable(`${place}: ${message}`);
+        // It may be harmless, as in a comment.
+        findings.push({ kind: "note", place, path: [], message });
+      }
       if (problem !== undefined) throw unreadable(`${name}:${problem.line}: ${problem.message}`);
-      return { value, path: [], file: { name, folder, variables, lineOf } };
+      return { value, path: [], file: { ...file, lineOf } };
     });
   } catch (error) {
     throw isFleetError(error, "E_DECODE") ? unreadable(error.message.replace(/^file/, () => name)) : error;
@@ -111,7 +121,7 @@ async function inheritedLayers(service: Field, services: Field, depth = 0): Prom
   const path = resolve(link.file.folder, file ?? "");
   const layers = file === undefined
     ? undefined
-    : await readLayers(relative(".", path), dirname(path), link.file.variables);
+    : await readLayers({ ...link.file, name: relative(".", path), folder: dirname(path) }, link.findings);
   const source = layers === undefined ? services : new Field([], layers, link.findings).get("services");
   // A copy, so that the base stays as it is written.
   const base = new Field(source.path, source.layers, link.findings).get(name);
