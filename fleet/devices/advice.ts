@@ -316,7 +316,13 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
   InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
-  SecretMissing: { steps: ["on the device, as the agent's user: podman secret create NAME FILE"], retries: true },
+  SecretMissing: {
+    steps: [
+      "deliver it: fleetctl secret set --help",
+      "or on the device, as the agent's user: podman secret create NAME FILE",
+    ],
+    retries: true,
+  },
 };
 
 export function workloadAdvice({ deployments }: DeviceDetails): Advice[] {

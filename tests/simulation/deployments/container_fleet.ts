@@ -7,6 +7,7 @@
 import { assert } from "@std/assert";
 import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
+import { whyUnfit } from "../../../contracts/device_fitness.ts";
 import type { DeploymentReason, FleetDeployment, FleetDeploymentSpec } from "../../../contracts/fleet_deployment.ts";
 import { conditionOf } from "../../../fleet/conditions.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
@@ -126,7 +127,9 @@ export class ContainerFleet extends SimulatedFleet {
     }
     if (entry === undefined || key === undefined) return;
     const hasCrashed = tag === "crash" && nowMs - host.startedAtMs >= CRASH_AFTER_MS;
-    const reason = FAILURES[tag] ?? (hasCrashed ? "ContainerRestarts" : this.failure);
+    const support = this.devices.find((device) => device.id === id)?.workloads;
+    const unfit = whyUnfit(support, { containers: [...workload?.containers ?? []] });
+    const reason = unfit?.reason ?? FAILURES[tag] ?? (hasCrashed ? "ContainerRestarts" : this.failure);
     const isCutOff = tag === "cut" && this.fragile.has(id);
     if (isCutOff) Object.assign(this.devices.find((device) => device.id === id) ?? {}, { isOnline: false });
     const { deploymentId, generation, name } = entry;

@@ -7,6 +7,7 @@ import { assert } from "@std/assert";
 import type { AgentRelease, AgentReleaseSpec } from "../../../contracts/agent_release.ts";
 import type { AgentUpgradeAttempt, UpgradePhase } from "../../../contracts/agent_upgrade.ts";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../../contracts/buckets.ts";
+import type { WorkloadSupport } from "../../../contracts/device.ts";
 import type { FailureClass } from "../../../contracts/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
@@ -35,6 +36,7 @@ export class ModelDevice {
   version = "1.0.0";
   /** Only a newer agent reports it. */
   binarySha256: string | undefined;
+  workloads: WorkloadSupport | undefined;
   arch = "x86_64";
   form = "script";
   bootId = "b";
@@ -56,6 +58,7 @@ export class ModelDevice {
     const machine = { arch, binarySha256, form, os: { name: "Debian", version: "12", kernel: "6" }, bootId };
     const state = {
       updater: { version: "1.0.0", capabilities: ["https"] },
+      workloads: this.workloads,
       step: "ready",
       startedAt: at,
       updatedAt: at,

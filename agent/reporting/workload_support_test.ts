@@ -1,0 +1,34 @@
+import { assertEquals } from "@std/assert";
+import { dirname } from "node:path";
+import { agentConfig } from "../config.ts";
+import { SupportProbe } from "./workload_support.ts";
+
+Deno.test("the agent reports grants, the lowest port and missing packages as they change", async () => {
+  const root = await Deno.makeTempDir();
+  await using _ = { [Symbol.asyncDispose]: () => Deno.remove(root, { recursive: true }) };
+  const write = async (path: string, text = "") => {
+    await Deno.mkdir(dirname(root + path), { recursive: true });
+    await Deno.writeTextFile(root + path, text);
+  };
+  const taken: number[] = [];
+  let limit = 1_024;
+  const probe = (version: string, podman = {}) =>
+    new SupportProbe(
+      agentConfig({ deviceId: "d", nats: { servers: ["nats://n"] }, root, podman: { enabled: true, ...podman } }, ""),
+      { version: () => Promise.resolve(version) },
+      (port) => port >= limit && taken.push(port) > 0,
+    );
+  const [old, base] = [probe("4.3.1"), { enabled: true, schema: 4 }];
+  await write("/usr/sbin/nft");
+  assertEquals(await old.read(), { ...base, lowestPort: 1_024, missingPackages: ["aardvark-dns", "iptables"] });
+
+  limit = 53;
+  await write("/usr/lib/podman/aardvark-dns");
+  await write("/etc/harmony-fleet/allowed-devices", "\uFEFF/dev/ttyS*\r\n/etc\r\n");
+  const granted = { ...base, allowedDevices: ["/dev/ttyS*"] };
+  assertEquals(await probe("5.4.2").read(), { ...granted, lowestPort: 53 });
+  assertEquals(await probe("4.3.1", { socket: "/other.sock" }).read(), granted);
+  assertEquals((await old.read()).lowestPort, 53);
+  taken.length = 0;
+  assertEquals([(await old.read()).lowestPort, taken], [53, []]);
+});
